@@ -14,6 +14,7 @@ import shlex
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
+from cqs.action_table import EXTENSIONS
 from cqs.queue import Queue, name_of_arn
 
 from .context import RequestContext
@@ -24,45 +25,6 @@ Params = Mapping[str, object]
 Snippets = list[tuple[str, str]]
 ELLIPSIS = "\u2026"
 """A placeholder that the user has to fill in."""
-EXTENSION_ACTIONS = frozenset(
-    {
-        "AddKey",
-        "AddRedisServer",
-        "AddUser",
-        "CancelMessages",
-        "ChangeLeases",
-        "ChangeMessages",
-        "ContinueImport",
-        "DescribeCluster",
-        "DescribeShards",
-        "DrainNode",
-        "DropKey",
-        "DropUser",
-        "ExportMessages",
-        "GetMessage",
-        "GetNodeStatistics",
-        "HealthCheck",
-        "ImportMessages",
-        "ListRedisServers",
-        "ListTenants",
-        "ListUsers",
-        "ListZones",
-        "PeekKeptCopies",
-        "PeekMessages",
-        "PopMessages",
-        "PurgeKeptCopies",
-        "PurgeZone",
-        "RedriveSubscription",
-        "RemoveRedisServer",
-        "ResealKeys",
-        "ResendMessage",
-        "SetKeyEnabled",
-        "SetPassword",
-        "SetRole",
-        "SetTenant",
-        "SetUserEnabled",
-    }
-)
 _WORD = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 _COMMAND = re.compile(r"\A(redis )?\S+")
 """The words that options follow."""
@@ -98,7 +60,7 @@ def snippets(context: RequestContext, *calls: tuple[str, Params], cqs: str = "")
     )
     if cqs or len(own) == len(calls):
         found.append(("cqs", "\n".join(own)))
-    if not any(action in EXTENSION_ACTIONS for action, _ in calls):
+    if not any(action in EXTENSIONS for action, _ in calls):
         commands = [
             _key_variables(context) + _cli(context.endpoint, region, action, params) for action, params in calls
         ]

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import msgspec
 
+from cqs.action_table import is_in_role
 from cqs.auth.authorize import authorize_queue
-from cqs.auth.policy.actions import is_in_role
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller, Circumstances, Role, User
 from cqs.queue import Queue

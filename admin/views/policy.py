@@ -7,9 +7,9 @@ import json
 import msgspec
 from aiohttp import web
 
+from cqs.action_table import SQS
 from cqs.auth.authorize import authorize_queue
 from cqs.auth.policy import parser
-from cqs.auth.policy.actions import ALL
 from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, OverLimit, QueueDoesNotExist
 from cqs.identity import ACCOUNT_ID, USER_NAME, Caller, Circumstances, Role
 from cqs.queue import Queue
@@ -22,6 +22,7 @@ from ..snippets import ELLIPSIS, labelled_snippets, queue_url
 
 USED_MOST = ("SendMessage", "ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "GetQueueAttributes", "*")
 
+_PERMISSIONS = {permission for one in SQS.values() for permission in one.permissions}
 _SOMEBODY = {"AWSAccountIds": ["111122223333"], "Actions": ["SendMessage"]}
 
 
@@ -85,7 +86,7 @@ def _page(
         statements=_statements(policy),
         built=form,
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
-        actions=sorted(ALL),
+        actions=sorted(_PERMISSIONS),
         asked=_asked(context),
         verdict=_verdict(context, queue) if context.query("caller") else None,
         snippets=labelled_snippets(
@@ -104,7 +105,7 @@ def _asked(context: RequestContext) -> dict[str, str]:
 def _verdict(context: RequestContext, queue: Queue) -> Verdict:
     asked = _asked(context)
     account, _, user = asked["caller"].partition("/")
-    action = asked["action"] if asked["action"] in ALL else "SendMessage"
+    action = asked["action"] if asked["action"] in _PERMISSIONS else "SendMessage"
     if not ACCOUNT_ID.fullmatch(account) or (user and not USER_NAME.fullmatch(user)):
         return Verdict(False, "Enter an account of twelve digits, or an account and a user such as 111122223333/alice.")
     circumstances = Circumstances(now_ms=context.now_ms, source_ip=asked["ip"] or None, is_secure=asked["tls"] == "1")

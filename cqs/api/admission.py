@@ -10,7 +10,8 @@
 | a large answer | its size | `answers` | it is written |
 
 Both are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends delays
-neither another queue, nor the receives or the purge that would relieve its own.
+neither another queue, nor the receives or the purge that would relieve its own. Refusing a call that settles
+a message would only have it delivered again.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from cqs import limits
+from cqs.action_table import Action
 from cqs.errors import Overloaded
 from cqs.service.peek import PAGE_BYTES_MAX
 from cqs.shapes.shape import Shape
@@ -32,18 +34,6 @@ PEEK_BYTES = PAGE_BYTES_MAX + READ_AT_ONCE * limits.MESSAGE_SIZE_MAX
 WAITING_SHARE = 0.75
 """Of the memory for requests. The rest is left to calls in progress, and to queues that have no line."""
 _NAME_LENGTH_MAX = 300
-
-URGENT = frozenset(
-    {
-        *("DeleteMessage", "DeleteMessageBatch", "ChangeMessageVisibility", "ChangeMessageVisibilityBatch"),
-        *("ChangeLeases", "HealthCheck", "DrainNode"),
-    }
-)
-"""These never wait. Refusing one that settles a message would only have it delivered again."""
-_RECEIVING = frozenset({"ReceiveMessage", "PopMessages"})
-_PEEKING = frozenset(
-    {"PeekMessages", "PeekKeptCopies", "ExportMessages", "GetMessage", "ResendMessage", "ChangeMessages"}
-)
 
 
 class Admission:
@@ -62,13 +52,13 @@ class Admission:
     def waiting_count(self) -> int:
         return self.calls.waiting_count + self.answers.waiting_count
 
-    def create_permit(self, account: str, action: str, given: Shape) -> Permit:
+    def create_permit(self, account: str, action: Action, given: Shape) -> Permit:
         """The call's permit, which is empty."""
         target = (
             getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
         )
-        key = account, action, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
-        return Permit(self.answers if action in _RECEIVING or action in _PEEKING else self.calls, key)
+        key = account, action.name, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
+        return Permit(self.answers if action.admission in ("poll", "page") else self.calls, key)
 
     async def reserve_page(self, key: Hashable) -> Permit:
         """Room to read a page of messages outside the API; the caller releases it. Raises Overloaded."""
@@ -94,13 +84,13 @@ class Admission:
             self._waiting_bytes -= request_bytes
 
 
-def weigh(action: str, given: Shape, request_bytes: int) -> int:
+def weigh(action: Action, given: Shape, request_bytes: int) -> int:
     """The size that a call's permit must have before the call begins."""
-    if action in _RECEIVING:
+    if action.admission == "poll":
         return 0
-    if action in _PEEKING:
+    if action.admission == "page":
         return PEEK_BYTES
-    entries = getattr(given, "publish_batch_request_entries" if action == "PublishBatch" else "entries", None)
+    entries = getattr(given, "publish_batch_request_entries" if action.name == "PublishBatch" else "entries", None)
     return weigh_entries(request_bytes, min(len(entries), limits.BATCH_ENTRIES_MAX) if entries else 1)
 
 

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import msgspec
 
+from cqs.action_table import ACTIONS
 from cqs.api import urls
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
@@ -25,9 +26,6 @@ from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.receive import Delivery
 from cqs.util.fair_semaphore import Permit
 
-_CREATING = frozenset(
-    {"GetQueueUrl", "GetQueueAttributes", "SetQueueAttributes", "SendMessage", "SendMessageBatch", "ReceiveMessage"}
-)
 _ACCOUNT = re.compile(r"[0-9]{12}")
 T = TypeVar("T")
 
@@ -76,7 +74,7 @@ class Context(msgspec.Struct, gc=False):
         try:
             queue = await self.engine.coherence.registry_sync.find(name)
         except QueueDoesNotExist:
-            is_wanted = self.action in _CREATING and self.head.get(b"x-cqs-auto-create") != b"false"
+            is_wanted = ACTIONS[self.action].creates_queue and self.head.get(b"x-cqs-auto-create") != b"false"
             if not (is_wanted and self.engine.tuning.is_auto_create_on):
                 raise
             queue = await self._create(name)

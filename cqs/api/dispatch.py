@@ -1,7 +1,7 @@
 """Turns a raw request into a raw reply, for the fast path and aiohttp alike:
 
     negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► admit ────► act ──► encode
-    which codec     origins            access           limiter        codec      admission   cqs.api.actions
+    families        origins            access           limiter        codec      admission   cqs.api.actions
                     └─── `check`, shared with `cqs.api.pipeline` ─┘
 
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
@@ -22,22 +22,16 @@ from urllib.parse import quote
 import msgspec
 import structlog
 
-from cqs.api.admission import URGENT, Admission, weigh
+from cqs.action_table import ACTIONS
+from cqs.api.admission import Admission, weigh
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
-from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, to_sns_error, to_wire_error
+from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
+from cqs.api.families import Family, negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import REQUEST_ID, Codec
-from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
-from cqs.api.protocol.json import JsonCodec
-from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
-from cqs.api.protocol.query import QueryCodec
-from cqs.api.protocol.sns import SnsCodec, is_for_sns
-from cqs.api.protocol.sts import StsCodec, is_for_sts
-from cqs.api.recording import READING
 from cqs.api.request import SLICE_BYTES, STANDBY, Client, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
@@ -112,26 +106,9 @@ class RateLimiter:
             )
 
 
-_QUERY = QueryCodec(is_json=False)
-_QUERY_AS_JSON = QueryCodec(is_json=True)
-_SNS = SnsCodec()
-_STS = StsCodec()
-_STATISTICS = StatisticsCodec()
-_ANONYMOUS, _UNSIGNED_ACTION = Caller(account="", role=Role.READ_ONLY), "ConfirmSubscription"
+_ANONYMOUS = Caller(account="", role=Role.READ_ONLY)
 """A webhook's receiver has no key. The token in its SubscribeURL takes the place of a signature."""
-_TARGET = TARGET_PREFIX.encode()
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
-
-
-_ALL_OR_NOTHING = frozenset(
-    {
-        *("SendMessage", "SendMessageBatch", "ReceiveMessage", "PopMessages", "DeleteMessage", "DeleteMessageBatch"),
-        *("ChangeMessageVisibility", "ChangeMessageVisibilityBatch"),
-    }
-)
-"""Like those that only read, these have had no effect if they raise StoreUnavailable or Lapsed. Others may be partly
-done."""
-_RECEIVES = ("ReceiveMessage", "PopMessages")
 
 
 class Successor(Protocol):
@@ -192,11 +169,8 @@ class Dispatcher:
         self._failures = FailureLog(engine.clock)
         self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
         self._is_strict = is_strict
-        by_target = BY_TARGET if is_strict else EXTENDED
-        self._json = JsonCodec(is_query_mode=False, by_target=by_target)
-        self._json_in_query_mode = JsonCodec(is_query_mode=True, by_target=by_target)
 
-    def check(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+    def check(self, request: Request, head: Head, family: Family) -> Caller:
         """The checks that need nothing of the body's meaning. Returns who calls. If it raises, nothing was counted."""
         self.origins.check(head, request.method)
         if request.method not in (b"POST", b"GET"):
@@ -204,12 +178,12 @@ class Dispatcher:
         if refusal := self._exclusion.refusal if self._successor is None else self._successor.explain_refusal(self):
             raise NotServing(refusal)
         try:
-            caller = self.access.authenticate(request, head, service)
+            caller = self.access.authenticate(request, head, family.signing_name)
         except MissingAuthenticationToken:
-            if (
-                len(request.body) > UNCOUNTED_BYTES
-                or self._negotiate(request, head).find_action(request, head) != _UNSIGNED_ACTION
-            ):
+            if len(request.body) > UNCOUNTED_BYTES:
+                raise
+            named = ACTIONS.get(negotiate(request, head, self._is_strict)[1].find_action(request, head))
+            if named is None or named.resource != "token":
                 raise
             caller = _ANONYMOUS
         if self.rate_limiter is not None:
@@ -220,7 +194,7 @@ class Dispatcher:
         """`caller`: what `check` returned, if the request has passed it. Never raises, except when cancelled."""
         head = index_headers(request.headers) if request.head is None else request.head
         started_ns = perf_counter_ns()
-        codec = self._negotiate(request, head)
+        family, codec = negotiate(request, head, self._is_strict)
         request_id = self.request_ids.next()
         action = code = ""
         context: Context | None = None
@@ -232,19 +206,19 @@ class Dispatcher:
             else:
                 try:
                     if caller is None or self._is_standby:
-                        caller = self.check(request, head, codec.service)
+                        caller = self.check(request, head, family)
                 except KeysOutdated:
                     await self._catch_up()
-                    caller = self.check(request, head, codec.service)
+                    caller = self.check(request, head, family)
                 operation, given = await codec.read(request, head)
-                action = operation.name
-                if caller is _ANONYMOUS and action != _UNSIGNED_ACTION:  # The request named two actions.
+                action, row = operation.name, operation.action
+                if caller is _ANONYMOUS and row.resource != "token":  # The request named two actions.
                     raise MissingAuthenticationToken
-                if codec.service == "sqs":  # SNS checks the role together with the topic, and STS needs none.
+                if family.is_role_checked_first:
                     self.access.authorize_call(caller, action)
-                if action not in URGENT:
-                    permit = self.admission.create_permit(caller.account, action, given)
-                    size = weigh(action, given, len(request.body))
+                if row.admission != "urgent":
+                    permit = self.admission.create_permit(caller.account, row, given)
+                    size = weigh(row, given, len(request.body))
                     if size and not permit.try_acquire(size):
                         if len(request.body) <= UNCOUNTED_BYTES:
                             await self.admission.wait(permit, size, 0)
@@ -278,12 +252,13 @@ class Dispatcher:
                 try:
                     refusal = self._successor.explain_refusal(self) or str(error)
                     waited_s = (perf_counter_ns() - started_ns) / 1e9
-                    outlasts_client = not action and codec.find_action(request, head) not in _RECEIVES
+                    named = ACTIONS.get(action or codec.find_action(request, head))
+                    outlasts_client = not action and (named is None or named.admission != "poll")
                     return await self._successor.pass_on(request, refusal, waited_s, outlasts_client)
                 except ServiceUnavailable as failure:
                     error = failure
             action = action or codec.find_action(request, head)
-            code, reply = self._error_reply(codec, error, request_id, action)
+            code, reply = self._error_reply(family, codec, error, request_id, action)
         finally:
             if permit is not None:
                 permit.resize(0)
@@ -297,7 +272,7 @@ class Dispatcher:
         if self._successor is None:
             return False
         if isinstance(error, StoreUnavailable | Lapsed | KeysOutdated):
-            is_undone = not action or action in _ALL_OR_NOTHING or action.startswith(READING)
+            is_undone = not action or ACTIONS[action].effect in ("read", "atomic")
             return is_undone and bool(self._successor.explain_refusal(self))
         return isinstance(error, NotServing)
 
@@ -306,9 +281,9 @@ class Dispatcher:
         failed in the pipeline."""
         head = index_headers(request.headers) if request.head is None else request.head
         request_id = self.request_ids.next()
-        codec = self._negotiate(request, head)
+        family, codec = negotiate(request, head, self._is_strict)
         action = codec.find_action(request, head)
-        code, reply = self._error_reply(codec, error, request_id, action)
+        code, reply = self._error_reply(family, codec, error, request_id, action)
         self._record(action, code, took_ns)
         return self._with_cors(reply, head)
 
@@ -321,28 +296,12 @@ class Dispatcher:
         if deliveries:
             drop_contents(deliveries)
 
-    def _negotiate(self, request: Request, head: Head) -> Codec:
-        is_peek = request.target != b"/" and is_for_peek(request)
-        if request.method == b"POST" and _is_json(head):
-            is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
-            if is_peek:
-                return JsonPeekCodec(is_query_mode=is_query_mode, is_strict=self._is_strict)
-            return self._json_in_query_mode if is_query_mode else self._json
-        is_json_accepted = head.get(b"accept", b"").startswith(b"application/json")
-        if is_peek:
-            return QueryPeekCodec(is_json=is_json_accepted, is_strict=self._is_strict)
-        if is_for_statistics(request):
-            return _STATISTICS
-        if is_for_sns(request):
-            return _SNS
-        if is_for_sts(request):
-            return _STS
-        return _QUERY_AS_JSON if is_json_accepted else _QUERY
-
-    def _error_reply(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
+    def _error_reply(
+        self, family: Family, codec: Codec, error: Exception, request_id: str, action: str
+    ) -> tuple[str, Reply]:
         """The error's code, and the reply to the client."""
         if isinstance(error, SqsError):
-            entry, text = to_sns_error(error) if codec.service == "sns" else (to_wire_error(error), error.text)
+            entry, text = family.to_error(error)
         else:
             entry, text = UNAVAILABLE, _UNAVAILABLE_TEXT
         reply = codec.write_error(entry, text, request_id)
@@ -361,17 +320,6 @@ class Dispatcher:
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:
         return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))
-
-
-def _is_json(head: Head) -> bool:
-    """Whether a POST is of the JSON protocol. A form is not, if its X-Amz-Target is not one of that protocol: Perl's
-    Amazon::SQS::Simple sends `AmazonSQSv20121105.SendMessage` with its forms. curl calls anything a form."""
-    content_type = head.get(b"content-type", b"")
-    if content_type.startswith(b"application/x-amz-json"):
-        return True
-    target = head.get(b"x-amz-target")
-    is_form = content_type.lower().startswith(b"application/x-www-form-urlencoded")
-    return target is not None and (target.startswith(_TARGET) or not is_form)
 
 
 def _log_request(request: Request, reply: Reply, request_id: str, context: Context | None) -> None:

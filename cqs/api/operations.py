@@ -1,4 +1,4 @@
-"""The table of API actions, one row each; everything else is derived from the shapes.
+"""Joins each row of `cqs.action_table` with the function that performs it; the wire forms derive from its shapes.
 
 ALL has SQS's actions, SNS those of topics. EXTENSIONS has CQS's own, which a non-strict server answers over the JSON
 protocol and no SDK can call by accident. ListQueues is among them because it has one additional member; without it, it
@@ -12,6 +12,8 @@ from typing import Any, get_type_hints
 
 import msgspec
 
+from cqs import action_table
+from cqs.action_table import Action
 from cqs.api.actions import (
     batches,
     cluster,
@@ -43,29 +45,32 @@ class Operation(msgspec.Struct, frozen=True):
     """One action: how its input is decoded, and the function that performs it."""
 
     name: str
+    action: Action
     input: type[Shape]
     output: type[Shape] | None
     act: Act
     decoder: msgspec.json.Decoder[Shape]
-    is_on_queue: bool
-    """Whether it may be called at a queue's own URL."""
 
 
 def name_action(act: Act) -> str:
     return "".join(word.capitalize() for word in act.__name__.split("_"))
 
 
-def define(act: Act, *, is_on_queue: bool = True) -> Operation:
-    """Derives name, input and output from the function's signature. The decoder reads `5.0` and `"5"` as 5."""
+def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str = "") -> Operation:
+    """Derives input and output from the function's signature, and the name too unless it is given. The decoder reads
+    `5.0` and `"5"` as 5. Raises LookupError."""
+    name = name or name_action(act)
+    if name not in table:
+        raise LookupError(f"{name} has no row: add one to its family's table in cqs/action_table.py.")
     hints = get_type_hints(act)
     output = hints["return"]
     return Operation(
-        name=name_action(act),
+        name=name,
+        action=table[name],
         input=hints["request"],
         output=None if output is type(None) else output,
-        act=with_recording(name_action(act), act),
+        act=with_recording(table[name], act),
         decoder=msgspec.json.Decoder(hints["request"], strict=False),
-        is_on_queue=is_on_queue,
     )
 
 
@@ -77,8 +82,8 @@ ALL: tuple[Operation, ...] = (
     define(batches.delete_message_batch),
     define(batches.change_message_visibility_batch),
     define(messages.change_message_visibility),
-    define(queues.create_queue, is_on_queue=False),
-    define(queues.list_queues, is_on_queue=False),
+    define(queues.create_queue),
+    define(queues.list_queues),
     define(queues.get_queue_url),
     define(queues.get_queue_attributes),
     define(queues.set_queue_attributes),
@@ -98,7 +103,7 @@ BY_NAME = {operation.name: operation for operation in ALL}
 BY_TARGET = {(TARGET_PREFIX + operation.name).encode(): operation for operation in ALL}
 
 SNS: tuple[Operation, ...] = tuple(
-    define(act, is_on_queue=False)
+    define(act, action_table.SNS)
     for act in (
         publishing.publish,
         publishing.publish_batch,
@@ -123,12 +128,12 @@ SNS: tuple[Operation, ...] = tuple(
 )
 SNS_BY_NAME = {operation.name: operation for operation in SNS}
 
-GET_CALLER_IDENTITY = define(sts.get_caller_identity, is_on_queue=False)
+GET_CALLER_IDENTITY = define(sts.get_caller_identity, action_table.STS)
 
 # The routes of other local servers. Each is authorized, admitted and counted as the action whose name it has.
-LIST_MESSAGES = msgspec.structs.replace(define(localstack.list_messages), name="PeekMessages")
-COUNT_QUEUES = msgspec.structs.replace(define(elasticmq.count_queues), name="ListQueues")
-DESCRIBE_QUEUE = msgspec.structs.replace(define(elasticmq.describe_queue), name="GetQueueAttributes")
+LIST_MESSAGES = define(localstack.list_messages, name="PeekMessages")
+COUNT_QUEUES = define(elasticmq.count_queues, name="ListQueues")
+DESCRIBE_QUEUE = define(elasticmq.describe_queue, name="GetQueueAttributes")
 
 EXTENSIONS: tuple[Operation, ...] = (
     define(messages.pop_messages),
@@ -146,18 +151,18 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(pools.set_tenant),
     define(pools.purge_zone),
     define(shards.describe_shards),
-    define(kept.peek_kept_copies, is_on_queue=False),
-    define(kept.redrive_subscription, is_on_queue=False),
-    define(kept.purge_kept_copies, is_on_queue=False),
-    define(extensions.health_check, is_on_queue=False),
-    define(extensions.get_node_statistics, is_on_queue=False),
-    define(extensions.drain_node, is_on_queue=False),
-    define(cluster.describe_cluster, is_on_queue=False),
-    define(redis_servers.list_redis_servers, is_on_queue=False),
-    define(redis_servers.add_redis_server, is_on_queue=False),
-    define(redis_servers.remove_redis_server, is_on_queue=False),
-    *(define(identities.for_requests(act), is_on_queue=False) for act in identities.ALL),
-    define(extensions.list_queues, is_on_queue=False),
+    define(kept.peek_kept_copies),
+    define(kept.redrive_subscription),
+    define(kept.purge_kept_copies),
+    define(extensions.health_check),
+    define(extensions.get_node_statistics),
+    define(extensions.drain_node),
+    define(cluster.describe_cluster),
+    define(redis_servers.list_redis_servers),
+    define(redis_servers.add_redis_server),
+    define(redis_servers.remove_redis_server),
+    *(define(identities.for_requests(act)) for act in identities.ALL),
+    define(extensions.list_queues),
 )
 EXTENDED: Mapping[bytes, Operation] = {
     **BY_TARGET,

@@ -32,6 +32,7 @@ from cqs.api.actions import batches, messages, parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.admission import weigh_entries
 from cqs.api.dispatch import Dispatcher
+from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.protocol.json import JsonCodec
@@ -116,7 +117,7 @@ class Pipeline:
         except Exception:  # The dispatcher meets the same error, and answers it.
             return False
         try:
-            caller = self._dispatcher.check(request, head)
+            caller = self._dispatcher.check(request, head, SQS)
         except KeysOutdated:
             return False
         except Exception as error:
@@ -203,7 +204,7 @@ class Pipeline:
 
     def _create_permit(self, group: _Group) -> Permit:
         return self._dispatcher.admission.create_permit(
-            group.caller.account, group.operation.name, group.calls[0].given
+            group.caller.account, group.operation.action, group.calls[0].given
         )
 
     async def _send(self, writes: Sequence[_Write]) -> list[Shape | None]:

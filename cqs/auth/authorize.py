@@ -12,7 +12,7 @@ parsed grants nothing to other accounts and denies nothing to the owner, who mus
 
 from __future__ import annotations
 
-from cqs.auth.policy.actions import OWNER_ONLY, is_in_role, required_permissions, to_permission
+from cqs.action_table import ACTIONS, is_in_role
 from cqs.auth.policy.model import Policy, Verdict
 from cqs.auth.policy.parser import read_stored
 from cqs.errors import AccessDenied, QueueDoesNotExist
@@ -22,7 +22,7 @@ from cqs.queue import Queue
 
 def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
     """Returns if the caller is allowed. Raises AccessDenied or QueueDoesNotExist."""
-    permission = to_permission(action)
+    permission = ACTIONS[action].permission
     text = queue.settings.policy
     policy = read_stored(text) if text else None
     asked, verdict = _evaluate(policy, caller, permission, queue.arn)
@@ -33,7 +33,7 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
         if not is_in:
             raise _denied(caller, permission, queue.arn, f"because the role {caller.role.value} does not allow it")
         return
-    if verdict is Verdict.ALLOWED and is_in and permission not in OWNER_ONLY:
+    if verdict is Verdict.ALLOWED and is_in and ACTIONS[action].is_grantable:
         return
     if policy is None or not policy.allows_something_to(caller):
         raise QueueDoesNotExist
@@ -49,7 +49,7 @@ def _evaluate(policy: Policy | None, caller: Caller, permission: str, resource: 
     """The policy's verdict on the action, and the permission that it is about: of several, the one that is refused."""
     if policy is None:
         return permission, Verdict.SILENT
-    verdicts = {one: policy.verdict(caller, one, resource) for one in required_permissions(permission)}
+    verdicts = {one: policy.verdict(caller, one, resource) for one in ACTIONS[permission].permissions}
     for worst in (Verdict.DENIED, Verdict.SILENT):
         for one, verdict in verdicts.items():
             if verdict is worst:
@@ -67,7 +67,7 @@ def authorize_server(caller: Caller, action: str, home: str) -> None:
 def authorize_account(caller: Caller, action: str) -> None:
     """For actions that need no existing queue: CreateQueue, ListQueues. Raises AccessDenied."""
     if not is_in_role(caller.role, action):
-        permission, resource = to_permission(action), f"arn:aws:sqs:*:{caller.account}:*"
+        permission, resource = ACTIONS[action].permission, f"arn:aws:sqs:*:{caller.account}:*"
         raise _denied(caller, permission, resource, f"because the role {caller.role.value} does not allow it")
 
 

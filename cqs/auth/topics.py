@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from cqs.auth.policy.actions import is_in_role, to_permission
+from cqs.action_table import ACTIONS, SNS, is_in_role
 from cqs.auth.policy.model import Verdict
 from cqs.auth.policy.parser import read_stored
 from cqs.errors import AccessDenied
@@ -26,17 +26,7 @@ from cqs.topic import Subscription, Topic
 SERVICE = "sns.amazonaws.com"
 MISSING, REFUSING = "does not exist", "refuses this topic"
 REFUSED_ACCOUNT = "belongs to another account than the topic, which auth = signed does not allow"
-GRANTABLE = (
-    "GetTopicAttributes",
-    "SetTopicAttributes",
-    "AddPermission",
-    "RemovePermission",
-    "DeleteTopic",
-    "Subscribe",
-    "ListSubscriptionsByTopic",
-    "Publish",
-    "ListTagsForResource",
-)
+TOPIC_GRANTS = frozenset(one.permission for one in SNS.values() if one.is_grantable)
 """What a topic's policy can allow to other accounts."""
 
 
@@ -45,10 +35,10 @@ def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | 
     AccessDenied."""
     if mode is Mode.OPEN:
         return
-    permission, verdict = to_permission(action), Verdict.SILENT
+    permission, verdict = ACTIONS[action].permission, Verdict.SILENT
     if mode is Mode.ENFORCED and topic is not None:
         verdict = _evaluate(topic.attributes.get("Policy", ""), caller, permission, topic.arn)
-    is_granted = caller.account == arn.split(":")[4] or (verdict is Verdict.ALLOWED and permission in GRANTABLE)
+    is_granted = caller.account == arn.split(":")[4] or (verdict is Verdict.ALLOWED and permission in TOPIC_GRANTS)
     if verdict is Verdict.DENIED:
         raise _deny(caller, permission, arn, "with an explicit deny in a resource-based policy")
     if not is_granted:
@@ -58,7 +48,7 @@ def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | 
 
 def authorize_role(mode: Mode, caller: Caller, action: str, arn: str = "*") -> None:
     """Returns if the caller's role includes the action. Raises AccessDenied."""
-    permission = to_permission(action)
+    permission = ACTIONS[action].permission
     if mode is not Mode.OPEN and not is_in_role(caller.role, permission):
         raise _deny(caller, permission, arn, f"because the role {caller.role.value} does not allow it")
 

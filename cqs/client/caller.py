@@ -19,6 +19,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
+from cqs.action_table import ACTIONS
 from cqs.client import sns
 from cqs.client.errors import CallFailed
 from cqs.client.failover import Failover
@@ -37,23 +38,16 @@ from cqs.shapes.cluster import DescribeClusterResult
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _STANDBY_PAUSE_S_MAX = 0.5
-_REPEATABLE = (
-    *("Get", "Describe", "List", "Peek", "HealthCheck", "DrainNode", "CreateQueue", "Set", "TagQueue", "UntagQueue"),
-    *("ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "ExportMessages", "ContinueImport"),
-)
-"""Prefixes of actions. What a lost receive has taken returns after its visibility timeout."""
-_ROUTED = ("SendMessage", "ReceiveMessage", "PopMessages", "DeleteMessage", "ChangeMessageVisibility", "ChangeLeases")
-"""Prefixes of the actions that go to a node. Others are rare, concern the node called, or return URLs with its host."""
+_ROUTED = frozenset(name for name, one in ACTIONS.items() if one.route != "none")
 _ASK_VERSION = "X-CQS-View: ?\r\n"
 _DESCRIBE_S, _READY_S = 2.0, 1.0
 T = TypeVar("T")
 
 
 def is_repeatable(action: str, members: Mapping[str, object]) -> bool:
-    """Whether a call in doubt may be made again. A FIFO queue drops the second copy of a message."""
-    if action.startswith("SendMessage"):
-        return str(members.get("QueueUrl")).endswith(".fifo")
-    return action.startswith(_REPEATABLE)
+    """Whether a call in doubt may be made again. That of an unknown action may not."""
+    repeat = ACTIONS[action].repeat if action in ACTIONS else "never"
+    return repeat == "always" or (repeat == "fifo" and str(members.get("QueueUrl")).endswith(".fifo"))
 
 
 class Caller(ABC):
@@ -101,7 +95,7 @@ class Caller(ABC):
         timeout_s = TIMEOUT_S + wait_s
 
         async def attempt(settings: Settings) -> T:
-            if settings.is_zero_hop and action.startswith(_ROUTED):
+            if settings.is_zero_hop and action in _ROUTED:
                 return await self._attempt_at_node(settings, action, queue_url, body, result, timeout_s)
             response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
             return decode_result(settings, response, result)
@@ -136,7 +130,7 @@ class Caller(ABC):
         if routes.is_refresh_due:
             self._start_refresh()
         while True:
-            route = routes.pick(queue_url, is_send=action.startswith("SendMessage"))
+            route = routes.pick(queue_url, is_send=ACTIONS[action].route == "send")
             if route in passed:
                 route = given
             try:

@@ -10,14 +10,13 @@ from typing import Any, TypeVar
 
 import click
 
+from cqs.action_table import ACTIONS
 from cqs.client import CallFailed, Client
-from cqs.client.caller import is_repeatable
 from cqs.util.terminal import escape_text
 
 WAIT_S_MAX = 120
 PAUSE_MIN_MS, PAUSE_MAX_MS = 100, 5_000
-_ALSO_REPEATABLE = ("CancelMessages", "StartMessageMoveTask", "CreateTopic", "Subscribe", "UntagResource")
-"""Commands cancel by id, and a queue has one move task at a time."""
+_REPEATABLE = frozenset(name for name, one in ACTIONS.items() if one.repeat in ("always", "commands"))
 _T = TypeVar("_T")
 
 
@@ -34,7 +33,7 @@ class RetryingClient(Client):
         return self._retry(action, partial(super().call_sns, action, **members))
 
     def _retry(self, action: str, call: Callable[[], _T]) -> _T:
-        may_repeat = action in _ALSO_REPEATABLE or is_repeatable(action, {})
+        may_repeat = action in _REPEATABLE
         until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
         while True:
             try:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
+from cqs.action_table import ACTIONS
 from cqs.metrics.declarations import REQUEST_SECONDS
 from cqs.metrics.histogram import Histogram
 
-ACTIONS_MAX = 96
+ACTIONS_MAX = len(ACTIONS) + 1
 OK = "ok"
 UNREADABLE = "none"
 """The action of a request that named none, or one that does not exist."""

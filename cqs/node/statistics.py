@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cqs.action_table import SQS
 from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -41,7 +42,7 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.topic import INTERNAL_ACCOUNTS
 
-SENDS = ("SendMessage", "SendMessageBatch")
+SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
 QUEUES_MAX, IDLE_MAX = 10_000, 200
 """Queues counted in one pass; idle ones in one round over the active ones."""
 SPREAD_S, PASS_S_MAX = 3.0, 4.0

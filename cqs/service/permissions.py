@@ -16,8 +16,8 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs import limits
+from cqs.action_table import EXTENSIONS, SQS
 from cqs.auth.policy import parser
-from cqs.auth.policy.actions import OWNER_ONLY
 from cqs.auth.topics import SERVICE
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.queue import Queue
@@ -25,19 +25,9 @@ from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 
 POLICY_VERSION = "2008-10-17"
-GRANTABLE = frozenset(
-    {
-        "*",
-        "ChangeMessageVisibility",
-        "DeleteMessage",
-        "GetQueueAttributes",
-        "GetQueueUrl",
-        "ListDeadLetterSourceQueues",
-        "PurgeQueue",
-        "ReceiveMessage",
-        "SendMessage",
-    }
-)
+GRANTABLE = {"*", *(one.permission for one in SQS.values() if one.is_grantable)} - EXTENSIONS.keys()
+"""What AddPermission takes."""
+_OWNER_ONLY = {one.permission for one in SQS.values() if not one.is_grantable}
 _ACCOUNT = re.compile(r"[0-9]{12}")
 
 
@@ -128,7 +118,7 @@ def _check_actions(actions: Sequence[str]) -> None:
     if len(actions) > limits.PERMISSION_ACTIONS_MAX:
         raise OverLimit(f"{len(actions)} Actions were found, maximum allowed is {limits.PERMISSION_ACTIONS_MAX}.")
     for action in actions:
-        if action in OWNER_ONLY:
+        if action in _OWNER_ONLY:
             reason = "Only the queue owner is allowed to invoke this action."
             raise InvalidParameterValue.of(f"SQS:{action}", "ActionName", reason)
         if action not in GRANTABLE:

@@ -9,14 +9,13 @@ from opentelemetry.trace import NonRecordingSpan, SpanKind, Tracer, get_current_
 from opentelemetry.trace.status import StatusCode
 
 from cqs.api.dispatch import Dispatcher
+from cqs.api.families import negotiate
 from cqs.api.request import Head, Reply, Request, index_headers
 from cqs.identity import Caller
-from cqs.tracing.links import SERVICE
+from cqs.tracing.links import FAMILY
 from cqs.tracing.origins import parse_traceparent, parse_xray
 
 SERVER_ERROR_MIN = 500
-_SYSTEMS = {"sqs": "aws_sqs", "sns": "aws.sns"}
-"""As OpenTelemetry's conventions spell them."""
 
 
 class TracedDispatcher(Dispatcher):
@@ -36,8 +35,9 @@ class TracedDispatcher(Dispatcher):
     async def _traced(self, request: Request, caller: Caller | None) -> Reply:
         head = index_headers(request.headers) if request.head is None else request.head
         parent = find_parent(head)
-        SERVICE.set(self._negotiate(request, head).service)
-        with self._tracer.start_as_current_span(SERVICE.get(), parent, SpanKind.SERVER) as span:
+        family, _ = negotiate(request, head, self._is_strict)
+        FAMILY.set(family)
+        with self._tracer.start_as_current_span(family.signing_name, parent, SpanKind.SERVER) as span:
             reply = await super().dispatch(request, caller)
             if span.is_recording():
                 span.set_attribute("http.response.status_code", reply.status)
@@ -49,9 +49,9 @@ class TracedDispatcher(Dispatcher):
         self.engine.metrics.calls.record(action, code, took_ns)
         span = get_current_span()
         if span.is_recording():
-            span.update_name(f"{SERVICE.get()} {action or 'unreadable'}")
+            span.update_name(f"{FAMILY.get().signing_name} {action or 'unreadable'}")
             span.set_attribute("rpc.method", action)
-            if system := _SYSTEMS.get(SERVICE.get()):
+            if system := FAMILY.get().messaging_system:
                 span.set_attribute("messaging.system", system)
             if code:
                 span.set_attribute("error.type", code)

@@ -9,6 +9,7 @@ from contextvars import ContextVar
 import msgspec
 from opentelemetry.trace import SpanContext, get_current_span
 
+from cqs.api.families import DEFAULT, Family
 from cqs.cache.interface import Received
 from cqs.event_listener import NullListener
 from cqs.message import Message
@@ -16,8 +17,8 @@ from cqs.queue import Queue
 from cqs.topic import Notification, Published, Topic
 from cqs.tracing.origins import parse_traceparent, parse_xray
 
-SERVICE: ContextVar[str] = ContextVar("service", default="sqs")
-"""Whose API the current call belongs to: "sqs", "sns" or "sts"."""
+FAMILY: ContextVar[Family] = ContextVar("family", default=DEFAULT)
+"""Whose API the current call belongs to."""
 _PARENT = "traceparent"
 
 
@@ -34,7 +35,7 @@ class TracingListener(NullListener):
     """Is called while the span of the call that sends, publishes or receives them is current."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        if SERVICE.get() == "sqs":  # A publish is described once, not for each copy.
+        if FAMILY.get().is_send_traced:
             _link(queue.name, messages)
 
     def received(

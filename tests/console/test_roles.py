@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cqs import action_table
+from cqs.action_table import is_in_role
 from cqs.admin.routes import ROUTES, Action, Page
 from cqs.admin.security.roles import MANAGE, VIEW
-from cqs.auth.policy.actions import ADMINISTRATOR_ONLY, is_in_role
 from cqs.identity import Role
 from cqs.queue import QueueName, Redrive
 from cqs.service import queues
@@ -78,7 +79,7 @@ async def test_operators_may_all_else(people: Desk) -> None:
     """Their permissions are those of the service's roles, not a separate rule."""
     for action in ACTIONS:
         needs = action.needs or ""
-        if needs not in (MANAGE, *ADMINISTRATOR_ONLY):
+        if needs != MANAGE and action_table.ACTIONS[needs].role is not Role.ADMINISTRATOR:
             assert is_in_role(Role.OPERATOR, needs)
             assert not is_in_role(Role.READ_ONLY, needs), f"{action.path} would be open to read-only users"
 

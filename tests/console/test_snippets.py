@@ -12,6 +12,7 @@ import click
 import pytest
 from botocore import xform_name
 
+from cqs import action_table
 from cqs.admin import snippets
 from cqs.admin.console import About
 from cqs.api.operations import EXTENSIONS
@@ -104,7 +105,7 @@ async def test_every_command_of_the_aws_cli_is_one(copied: dict[str, list[str]])
 
 
 def test_what_aws_has_not_is_known() -> None:
-    assert {one.name for one in EXTENSIONS} - set(AWS.operation_names) == snippets.EXTENSION_ACTIONS
+    assert {one.name for one in EXTENSIONS} - set(AWS.operation_names) == action_table.EXTENSIONS.keys()
 
 
 @pytest.mark.parametrize("mode", ["open", "signed"])

@@ -14,7 +14,7 @@ SIGNED = "AWS4-HMAC-SHA256 Credential={}/20261127/eu-west-1/sqs/aws4_request, Si
 
 
 def account_of(request: Request) -> str:
-    return OpenAccess().authenticate(request, index_headers(request.headers)).account
+    return OpenAccess().authenticate(request, index_headers(request.headers), "sqs").account
 
 
 def signed(key: str) -> Request:
@@ -58,10 +58,10 @@ def test_sender_is_stable_for_an_account_and_its_own() -> None:
     first, again = OpenAccess(), OpenAccess()
     one, two = signed("111122223333"), signed("444455556666")
 
-    sender = first.authenticate(one, index_headers(one.headers)).sender_id
+    sender = first.authenticate(one, index_headers(one.headers), "sqs").sender_id
 
-    assert sender == again.authenticate(one, index_headers(one.headers)).sender_id
-    assert sender != first.authenticate(two, index_headers(two.headers)).sender_id
+    assert sender == again.authenticate(one, index_headers(one.headers), "sqs").sender_id
+    assert sender != first.authenticate(two, index_headers(two.headers), "sqs").sender_id
     assert sender.startswith("AIDA")
 
 
@@ -69,7 +69,7 @@ def test_unknown_keys_are_not_kept_without_bound() -> None:
     access = OpenAccess()
     for number in range(CALLERS_CACHED_MAX + 100):
         request = signed(f"{number:012d}")
-        assert access.authenticate(request, index_headers(request.headers)).account == f"{number:012d}"
+        assert access.authenticate(request, index_headers(request.headers), "sqs").account == f"{number:012d}"
 
 
 async def test_accounts_have_queues_of_their_own() -> None:

@@ -9,8 +9,6 @@ import msgspec
 import pytest
 
 from cqs.api.operations import ALL, BY_TARGET, EXTENDED, EXTENSIONS
-from cqs.auth.policy.actions import ALL as PERMISSIONS
-from cqs.auth.policy.actions import COMBINED, to_permission
 from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
@@ -30,10 +28,6 @@ async def measured() -> Bench:
     bench = await make_bench()
     listener = CompositeListener(bench.listener, bench.engine.metrics.listener)
     return replace(bench, engine=replace(bench.engine, listener=listener))
-
-
-def test_every_extension_has_a_permission() -> None:
-    assert set(map(to_permission, OWN)) <= PERMISSIONS | COMBINED.keys()
 
 
 def test_nothing_of_aws_is_replaced_but_the_listing() -> None:

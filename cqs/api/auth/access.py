@@ -27,8 +27,8 @@ class Access(Protocol):
     mode: Mode
     """Decides about topics (`cqs.auth.topics`)."""
 
-    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
-        """Returns who makes the request, to "sqs", "sns" or "sts". Raises AccessDenied, or what signature checks
+    def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
+        """Returns who makes the request to the API family of that name. Raises AccessDenied, or what signature checks
         raise."""
 
     def renewed(self, caller: Caller) -> Caller:
@@ -56,7 +56,7 @@ class OpenAccess:
         self._starts: dict[bytes, Caller] = {}
         """By the beginning of an Authorization header, up to the end of the key ID."""
 
-    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+    def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         text = head.get(b"authorization")
         if text is None:
             return self._identify(_join_parameters(request, head))

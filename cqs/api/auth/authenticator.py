@@ -16,11 +16,11 @@ from collections.abc import Sequence
 
 import msgspec
 
+from cqs.action_table import ACTIONS
 from cqs.api.auth.access import Access, OpenAccess
 from cqs.api.auth.sigv4 import Credentials, Verifier
 from cqs.api.request import Head, Request
 from cqs.auth.authorize import authorize_account, authorize_queue, authorize_server
-from cqs.auth.policy.actions import SERVER_ACTIONS
 from cqs.clock import Clock
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
 from cqs.identity import DEFAULT_ACCOUNT, Caller, Circumstances
@@ -121,14 +121,16 @@ class SignedAccess:
     def __init__(self, verifier: Verifier, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
-        self._verifiers = {"sqs": verifier, "sns": verifier.copy_for("sns"), "sts": verifier.copy_for("sts")}
+        self._verifiers: dict[str, Verifier] = {}
         self._proxies = proxies or Proxies()
         self._home = home
 
-    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+    def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         """Raises what `Verifier.verify` raises, and ServiceUnavailable while access keys can't be checked."""
         host = self._proxies.host(request, head) if self._proxies.is_any else None
-        verifier = self._verifiers[service]
+        verifier = self._verifiers.get(signing_name)
+        if verifier is None:
+            verifier = self._verifiers[signing_name] = self._verifier.copy_for(signing_name)
         return verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
 
     def renewed(self, caller: Caller) -> Caller:
@@ -143,7 +145,7 @@ class SignedAccess:
 
     def authorize_call(self, caller: Caller, action: str) -> None:
         authorize_account(caller, action)
-        if action in SERVER_ACTIONS:
+        if ACTIONS[action].resource == "server":
             self.authorize_server(caller, action)
 
     def authorize_server(self, caller: Caller, action: str) -> None:
@@ -167,8 +169,8 @@ class EnforcedAccess(SignedAccess):
         self._clock = clock
         self._decisions = DecisionCache()
 
-    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
-        base = super().authenticate(request, head, service)
+    def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
+        base = super().authenticate(request, head, signing_name)
         at_s = self._clock.now_ms() // 1_000
         self._decisions.advance(at_s)
         forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()

@@ -19,9 +19,6 @@ Undelivered = Callable[[], Awaitable[None]] | None
 class Codec(Protocol):
     """Reads requests and writes replies. Stateless."""
 
-    service: str
-    """For which service a request must be signed: "sqs", "sns" or "sts"."""
-
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         """The action and its input. Raises SqsError."""
 

@@ -28,8 +28,6 @@ def is_for_statistics(request: Request) -> bool:
 
 
 class StatisticsCodec:
-    service = "sqs"
-
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         name = _parse_name(request)
         return (DESCRIBE_QUEUE, DescribeQueueRequest(name=name)) if name else (COUNT_QUEUES, CountQueuesRequest())

@@ -37,8 +37,6 @@ class _ErrorBody(msgspec.Struct, frozen=True, gc=False):
 class JsonCodec:
     """`is_query_mode`: the client set x-amzn-query-mode and understands statuses other than 400."""
 
-    service = "sqs"
-
     def __init__(self, *, is_query_mode: bool, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
         self._is_query_mode = is_query_mode
         self._by_target = by_target

@@ -39,8 +39,6 @@ def is_for_peek(request: Request) -> bool:
 class QueryPeekCodec:
     """`is_json`: the client accepts JSON. `is_strict`: every request is refused, as PeekMessages is."""
 
-    service = "sqs"
-
     def __init__(self, *, is_json: bool, is_strict: bool) -> None:
         self._is_json = is_json
         self._is_strict = is_strict

@@ -29,8 +29,6 @@ _UNKNOWN = TABLE[UnknownOperation]
 class QueryCodec:
     """`is_json`: the client's Accept header starts with JSON."""
 
-    service = "sqs"
-
     def __init__(self, *, is_json: bool) -> None:
         self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE
         self._encode = query_json.encode if is_json else xml.encode
@@ -43,7 +41,7 @@ class QueryCodec:
             raise UnknownOperation
         path = urls.parse_path(request.target)
         operation = BY_NAME.get(action)
-        if operation is None or (not operation.is_on_queue and urls.parse_queue_url(path) is not None):
+        if operation is None or (operation.action.resource != "queue" and urls.parse_queue_url(path) is not None):
             raise InvalidAction(action)
         version = form.unknown_version(parameters)
         if version is not None:

@@ -58,8 +58,6 @@ _OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name
 
 
 class SnsCodec:
-    service = "sns"
-
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
         action = parameters.get("Action", "")

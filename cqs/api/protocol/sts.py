@@ -24,8 +24,6 @@ def is_for_sts(request: Request) -> bool:
 
 
 class StsCodec:
-    service = "sts"
-
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
         action = parameters.get("Action", "")

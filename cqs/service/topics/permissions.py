@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from cqs import limits
-from cqs.auth.topics import GRANTABLE
+from cqs.auth.topics import TOPIC_GRANTS
 from cqs.errors import InvalidParameter, NotFound
 from cqs.identity import ACCOUNT_ID
 from cqs.service.engine import Engine
@@ -18,6 +18,11 @@ from cqs.service.topics import rules, topics
 from cqs.topic import Topic
 
 _Statements = list[dict[str, Any]]
+_IN_DEFAULT_POLICY = (
+    *("GetTopicAttributes", "SetTopicAttributes", "AddPermission", "RemovePermission", "DeleteTopic", "Subscribe"),
+    *("ListSubscriptionsByTopic", "Publish"),
+)
+"""The text of SNS's document, in its order."""
 
 
 def read_policy(topic: Topic) -> str:
@@ -26,7 +31,7 @@ def read_policy(topic: Topic) -> str:
         "Sid": "__default_statement_ID",
         "Effect": "Allow",
         "Principal": {"AWS": "*"},
-        "Action": [f"SNS:{action}" for action in GRANTABLE if action != "ListTagsForResource"],
+        "Action": [f"SNS:{action}" for action in _IN_DEFAULT_POLICY],
         "Resource": topic.arn,
         "Condition": {"StringEquals": {"AWS:SourceOwner": topic.account}},
     }
@@ -40,7 +45,7 @@ async def add(engine: Engine, topic: Topic, label: str, accounts: Sequence[str],
         raise InvalidParameter("Label")
     if not accounts or not all(map(ACCOUNT_ID.fullmatch, accounts)):
         raise InvalidParameter("A provided account ID is not valid")
-    if not actions or not {*GRANTABLE, "Receive"}.issuperset(actions):
+    if not actions or not {*TOPIC_GRANTS, "Receive"}.issuperset(actions):
         raise InvalidParameter("Policy statement action out of service scope!")
     statement = {
         "Sid": label,

@@ -8,7 +8,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from cqs.api import operations, recording
+from cqs.action_table import ACTIONS
+from cqs.api import operations
 from cqs.api.auth.authenticator import Mode
 from cqs.auth.encryption import Cipher
 from cqs.changes.log import ChangeQuery
@@ -157,15 +158,16 @@ async def test_every_action_that_changes_something_leaves_one_line_without_secre
     await change_server(root, monkeypatch)
 
     served = {("sqs", one.name) for one in operations.EXTENDED.values()} | {("sns", one.name) for one in operations.SNS}
-    exempt = {one for one in served if one[1] in recording.TRAFFIC or one[1].startswith(recording.READING)}
+    exempt = {one for one in served if ACTIONS[one[1]].effect != "logged"}
     assert root.recorded == served - exempt
     assert b"hush" not in msgspec.json.encode(await root.read())
 
 
 def test_traffic_is_not_wrapped():
     acts = {one.name: one.act for one in (*operations.EXTENDED.values(), *operations.SNS)}
+    traffic = [name for name, one in ACTIONS.items() if one.effect in ("atomic", "partial")]
 
-    assert [name for name in recording.TRAFFIC if hasattr(acts[name], "__wrapped__")] == []
+    assert [name for name in traffic if hasattr(acts[name], "__wrapped__")] == []
 
 
 async def test_queue_that_a_send_creates_is_recorded():

@@ -5,9 +5,10 @@ from __future__ import annotations
 import botocore.session
 import pytest
 from botocore.parsers import QueryParser
+from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from cqs.api import operations
+from cqs.api import families, operations
 from cqs.identity import Mode
 from cqs.metrics.calls import ACTIONS_MAX, UNREADABLE
 from tests.unit.api.signed_world import make_signed_world
@@ -73,3 +74,12 @@ def test_metrics_have_room_for_the_actions_of_all_services():
     served = [*operations.EXTENDED.values(), *operations.SNS, operations.GET_CALLER_IDENTITY]
 
     assert len({UNREADABLE, *(one.name for one in served)}) <= ACTIONS_MAX
+
+
+@pytest.mark.parametrize("mode", CHECKED)
+async def test_record_is_all_that_a_new_family_needs_to_be_signed_for(mode, monkeypatch):
+    monkeypatch.setattr(families, "FAMILIES", (replace(families.STS, signing_name="iam"), *families.FAMILIES))
+    world = await make_signed_world(mode)
+
+    assert (await call(world, "probe", service="iam"))["Account"] == OURS
+    assert (await call(world, "probe", service="sts"))["Error"]["Code"] == "SignatureDoesNotMatch"

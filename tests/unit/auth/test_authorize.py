@@ -8,8 +8,8 @@ import json
 import msgspec
 import pytest
 
+from cqs.action_table import SQS
 from cqs.auth.authorize import authorize_account, authorize_queue
-from cqs.auth.policy import actions
 from cqs.auth.policy.conditions import CACHED_LENGTH_MAX, RESULTS_CACHED_MAX, condition
 from cqs.auth.policy.model import MATCHES_CACHED_MAX
 from cqs.auth.policy.parser import read_stored
@@ -43,7 +43,7 @@ ALICE, BOB = caller_of(f"alice@{OWNER}"), caller_of("bob@222233334444")
 
 
 def test_owner_may_everything_without_a_policy_and_others_do_not_see_the_queue() -> None:
-    for action in sorted(actions.ALL - actions.ADMINISTRATOR_ONLY | actions.PERMISSION_OF_BATCH.keys()):
+    for action in sorted(name for name, one in SQS.items() if one.role is not Role.ADMINISTRATOR):
         authorize_queue(ALICE, action, queue_with())
         with pytest.raises(QueueDoesNotExist, match=r"^The specified queue does not exist\.$"):
             authorize_queue(BOB, action, queue_with())
@@ -75,13 +75,13 @@ def test_pop_needs_the_rights_to_receive_and_to_delete(one: str) -> None:
         authorize_queue(msgspec.structs.replace(ALICE, role=Role.READ_ONLY), "PopMessages", queue_with())
 
 
-@pytest.mark.parametrize("action", sorted(actions.OWNER_ONLY))
+@pytest.mark.parametrize("action", [name for name, one in SQS.items() if not one.is_grantable])
 def test_no_policy_gives_away_what_only_the_owner_may(action: str) -> None:
     with pytest.raises(AccessDenied):
         authorize_queue(BOB, action, queue_with(grant()))
 
 
-@pytest.mark.parametrize("action", sorted(actions.GRANTABLE))
+@pytest.mark.parametrize("action", [name for name, one in SQS.items() if one.is_grantable])
 def test_everything_else_can_be_given_away(action: str) -> None:
     authorize_queue(BOB, action, queue_with(grant()))
 
@@ -126,7 +126,7 @@ def test_read_only_user_changes_nothing_whatever_the_policy_says() -> None:
     probe = msgspec.structs.replace(ALICE, user="probe", role=Role.READ_ONLY)
     queue = queue_with(grant())
     may = set()
-    for action in actions.ALL:
+    for action in {permission for one in SQS.values() for permission in one.permissions}:
         try:
             authorize_queue(probe, action, queue)
         except AccessDenied:
@@ -155,9 +155,10 @@ def test_unreadable_stored_policy_gives_others_nothing_and_leaves_the_owner_to_m
 
 
 def test_actions_that_add_permission_takes_are_those_that_policies_give_away() -> None:
-    extensions = {"ChangeLeases", "PeekMessages", "GetMessage", "ResendMessage", "HealthCheck", "GetNodeStatistics"}
-
-    assert permissions.GRANTABLE - {"*"} == actions.GRANTABLE - extensions
+    assert {
+        *("*", "ChangeMessageVisibility", "DeleteMessage", "GetQueueAttributes", "GetQueueUrl"),
+        *("ListDeadLetterSourceQueues", "PurgeQueue", "ReceiveMessage", "SendMessage"),
+    } == permissions.GRANTABLE
 
 
 def test_every_pair_of_callers_and_accounts_is_kept_apart() -> None:

@@ -13,7 +13,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cqs import limits
-from cqs.auth.policy import actions
+from cqs.action_table import SQS
 from cqs.auth.policy.conditions import KEYS, OPERATORS, Glob
 from cqs.auth.policy.model import Verdict
 from cqs.auth.policy.parser import read, read_stored
@@ -54,7 +54,7 @@ CASES = [(said, *case) for said in TABLE.policy for case in said.cases]
     ids=[f"{said.name}-{n}" for said in TABLE.policy for n, _ in enumerate(said.cases)],
 )
 def test_policy_says(said: Said, caller: str, action: str, circumstances: str, verdict: str) -> None:
-    permission = actions.to_permission(action)
+    permission = SQS[action].permission if action in SQS else action
 
     assert read(said.text).verdict(caller_of(caller, circumstances), permission, QUEUE_ARN) is Verdict(verdict)
 
@@ -214,7 +214,7 @@ CALLERS = st.builds(
     st.sampled_from(["bob@222233334444", "222233334444", "eve@999988887777", f"alice@{OWNER}"]),
     st.sampled_from(["", "tls", "ip=10.0.0.1", "ip=11.0.0.1 ua=boto", "tls ip=10.9.9.9 ua=curl"]),
 )
-ACTIONS = st.sampled_from(sorted(actions.ALL))
+ACTIONS = st.sampled_from(sorted({permission for one in SQS.values() for permission in one.permissions}))
 
 
 def verdict(statements: list[dict[str, object]], caller: Caller, action: str) -> Verdict:

@@ -65,12 +65,12 @@ async def test_key_of_the_user_stays_if_the_server_checks_it(
 ) -> None:
     admit = OpenAccess.authenticate
 
-    def authenticate(access: OpenAccess, request: Request, head: Head, _: str) -> Caller:
+    def authenticate(access: OpenAccess, request: Request, head: Head, signing_name: str) -> Caller:
         if b"authorization" not in head:
             raise MissingAuthenticationToken
         if b"Credential=RIGHT/" not in head[b"authorization"]:
             raise InvalidClientTokenId
-        return admit(access, request, head)
+        return admit(access, request, head, signing_name)
 
     monkeypatch.setattr(OpenAccess, "authenticate", authenticate)
     async with measured() as node:

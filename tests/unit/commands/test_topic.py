@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cqs import limits
-from cqs.api import dispatch
+from cqs.api import families
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError, RequestThrottled, UnsupportedOperation
 from cqs.transfer.topic_calls import is_without_topics
@@ -154,7 +154,7 @@ async def test_server_without_topics_still_exports_and_imports_queues(shell, mon
         raise UnsupportedOperation("No table for topics.")
 
     if lack == "protocol":
-        monkeypatch.setattr(dispatch, "is_for_sns", lambda _: False)
+        monkeypatch.setattr(families, "is_for_sns", lambda _: False)
     else:
         monkeypatch.setattr(shell.node.bench.engine.store, "list_topics", refuse_listing)
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from cqs.action_table import SQS
 from cqs.api import operations
 from cqs.api.auth.authenticator import Mode
-from cqs.auth.policy.actions import GRANTABLE, OWNER_ONLY, to_permission
 from cqs.metrics.declarations import CONNECTIONS
 from tests.unit.api.signed_world import DEAD_ARN, URL, SignedWorld, make_signed_world, members, said
 from tests.unit.auth.auth_node import OURS, THEIRS
@@ -96,7 +96,7 @@ async def test_owner_may_each_action(action: str) -> None:
     assert (kind, status) == ((expected[action], 400) if action in expected else ("", 200)), text
 
 
-@pytest.mark.parametrize("action", [action for action in CALLS if to_permission(action) in GRANTABLE])
+@pytest.mark.parametrize("action", [action for action in CALLS if SQS[action].is_grantable])
 async def test_policy_opens_each_action_that_can_be_given_away(action: str) -> None:
     world = await make_signed_world()
     call = await with_handles(world, CALLS[action])
@@ -105,7 +105,9 @@ async def test_policy_opens_each_action_that_can_be_given_away(action: str) -> N
     assert said(await world.call("bob", action, **call)) == (200, "", "")
 
 
-@pytest.mark.parametrize("action", [action for action in CALLS if action in OWNER_ONLY and "MoveTask" not in action])
+@pytest.mark.parametrize(
+    "action", [action for action in CALLS if not SQS[action].is_grantable and "MoveTask" not in action]
+)
 async def test_policy_does_not_open_what_only_the_owner_may(action: str) -> None:
     world = await make_signed_world()
     await allow(world)

@@ -43,12 +43,12 @@ PROXIES = [ip_network("10.0.0.0/8"), ip_network("fd00::/8")]
 
 def caller_of(world: SignedWorld, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
     request = request_of(raw, peer, **headers)
-    return world.access.authenticate(request, index_headers(request.headers))
+    return world.access.authenticate(request, index_headers(request.headers), "sqs")
 
 
 def caller_over_tls(world: SignedWorld, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
     request = msgspec.structs.replace(request_of(raw, peer, **headers), is_secure=True)
-    return world.access.authenticate(request, index_headers(request.headers))
+    return world.access.authenticate(request, index_headers(request.headers), "sqs")
 
 
 def test_each_mode_has_its_access() -> None:
@@ -160,7 +160,7 @@ async def test_proxies_that_each_add_a_line_are_followed_like_those_that_lengthe
     request = request_of(raw, "10.0.0.1")
     request = msgspec.structs.replace(request, headers=request.headers + lines)
 
-    caller = world.access.authenticate(request, index_headers(request.headers))
+    caller = world.access.authenticate(request, index_headers(request.headers), "sqs")
 
     assert caller.circumstances.source_ip == "192.0.2.7"
 

@@ -1,0 +1,112 @@
+"""The APIs that share the port, one record each, and the choice among them for a request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from cqs.api.errors import WireError, to_sns_error, to_wire_error
+from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
+from cqs.api.protocol.codec import Codec
+from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
+from cqs.api.protocol.json import JsonCodec
+from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
+from cqs.api.protocol.query import QueryCodec
+from cqs.api.protocol.sns import SnsCodec, is_for_sns
+from cqs.api.protocol.sts import StsCodec, is_for_sts
+from cqs.api.request import Head, Request
+from cqs.errors import SqsError
+
+_TARGET = TARGET_PREFIX.encode()
+_JSON = {
+    (is_strict, is_query_mode): JsonCodec(is_query_mode=is_query_mode, by_target=BY_TARGET if is_strict else EXTENDED)
+    for is_strict in (False, True)
+    for is_query_mode in (False, True)
+}
+_QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
+_STATISTICS, _SNS, _STS = StatisticsCodec(), SnsCodec(), StsCodec()
+
+
+class Family(msgspec.Struct, frozen=True, kw_only=True):
+    signing_name: str
+    """For which service its requests are signed. It also begins the names of their spans."""
+    find_codec: Callable[[Request, Head, bool], Codec | None]
+    """The codec of a request, on a server that is strict or not; None = it does not recognize the request."""
+    to_error: Callable[[SqsError], tuple[WireError, str]]
+    """The entry and the text."""
+    is_role_checked_first: bool
+    """Whether the dispatcher checks the caller's role. If not, each action must, together with its resource."""
+    messaging_system: str
+    """As OpenTelemetry's conventions spell it; "" = it is none."""
+    is_send_traced: bool
+    """Whether a span describes the sends that its call makes. A publish is described once, not for each copy."""
+
+
+def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | None:
+    is_peek = request.target != b"/" and is_for_peek(request)
+    content_type = head.get(b"content-type", b"")
+    if request.method == b"POST" and (
+        content_type.startswith(b"application/x-amz-json") or _has_json_target(head, content_type)
+    ):
+        is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
+        if is_peek:
+            return JsonPeekCodec(is_query_mode=is_query_mode, is_strict=is_strict)
+        return _JSON[is_strict, is_query_mode]
+    if is_peek:
+        return QueryPeekCodec(is_json=_accepts_json(head), is_strict=is_strict)
+    return _STATISTICS if is_for_statistics(request) else None
+
+
+def _has_json_target(head: Head, content_type: bytes) -> bool:
+    """A form has none, if its X-Amz-Target is not one of the JSON protocol: Perl's Amazon::SQS::Simple sends
+    `AmazonSQSv20121105.SendMessage` with its forms. curl calls anything a form."""
+    target = head.get(b"x-amz-target")
+    is_form = content_type.lower().startswith(b"application/x-www-form-urlencoded")
+    return target is not None and (target.startswith(_TARGET) or not is_form)
+
+
+def _accepts_json(head: Head) -> bool:
+    return head.get(b"accept", b"").startswith(b"application/json")
+
+
+def _to_common_error(error: SqsError) -> tuple[WireError, str]:
+    return to_wire_error(error), error.text
+
+
+SQS = Family(
+    signing_name="sqs",
+    find_codec=_find_sqs_codec,
+    to_error=_to_common_error,
+    is_role_checked_first=True,
+    messaging_system="aws_sqs",
+    is_send_traced=True,
+)
+SNS = Family(
+    signing_name="sns",
+    find_codec=lambda request, head, is_strict: _SNS if is_for_sns(request) else None,
+    to_error=to_sns_error,
+    is_role_checked_first=False,
+    messaging_system="aws.sns",
+    is_send_traced=False,
+)
+STS = Family(
+    signing_name="sts",
+    find_codec=lambda request, head, is_strict: _STS if is_for_sts(request) else None,
+    to_error=_to_common_error,
+    is_role_checked_first=True,
+    messaging_system="",
+    is_send_traced=False,
+)
+FAMILIES = (SQS, SNS, STS)
+"""In the order in which they are asked. SQS takes every POST in JSON, so another family with JSON goes before it."""
+DEFAULT = SQS
+
+
+def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
+    """A request that no family recognizes is read as a form for SQS."""
+    for family in FAMILIES:
+        codec = family.find_codec(request, head, is_strict)
+        if codec is not None:
+            return family, codec
+    return DEFAULT, _QUERY_AS_JSON if _accepts_json(head) else _QUERY
