@@ -30,8 +30,7 @@ class Action(msgspec.Struct, frozen=True):
     is_grantable: bool
     """Whether the resource's policy can allow it to another account."""
     admission: Literal["urgent", "poll", "page", "size"]
-    """The memory that it reserves (`cqs.api.admission`): none, so that it never waits; that of messages, which it waits
-    for while its client stays; that of a page of messages; or that of its request."""
+    """What it reserves: see `cqs.api.admission`. A `poll` is also dropped when its client leaves."""
     effect: Literal["read", "atomic", "partial", "logged"]
     """`read`: it changes nothing. `atomic` and `partial`: the traffic of messages, which the event journal records.
     `logged`: the change log records it. After StoreUnavailable or Lapsed, only the first two have surely had no effect,

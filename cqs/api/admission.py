@@ -1,13 +1,13 @@
 """Admission control: which calls begin at once, which wait, and which are shed before they have had any effect.
 
-| call | holds | of | until |
+| `admission` in `cqs.action_table` | holds | of | until |
 |---|---|---|---|
-| delete, change of visibility, health, drain | nothing | | |
-| receive, pop | the largest size for each message, from before each poll | `answers` | the poll has ended |
-| peek, call by message id | a page | `answers` | it has ended |
-| request to the console that reads messages | a page, then its size | `answers` | it is written |
-| any other | its size, and ENTRY_BYTES for each message | `calls` | it has ended |
-| a large answer | its size | `answers` | it is written |
+| urgent | nothing | | |
+| poll | the largest size for each message, from before each poll | `answers` | the poll has ended |
+| page | a page | `answers` | it has ended |
+| size | its size, and ENTRY_BYTES for each message | `calls` | it has ended |
+| (a request to the console that reads messages) | a page, then its size | `answers` | it is written |
+| (a large answer) | its size | `answers` | it is written |
 
 Both are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends delays
 neither another queue, nor the receives or the purge that would relieve its own. Refusing a call that settles

@@ -8,6 +8,7 @@ behaves as on AWS.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import wraps
 from typing import Any, get_type_hints
 
 import msgspec
@@ -34,7 +35,7 @@ from cqs.api.actions import (
     tags,
 )
 from cqs.api.actions.sns import kept, publishing, subscriptions, topics
-from cqs.api.recording import with_recording
+from cqs.api.context import Context
 from cqs.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -56,6 +57,17 @@ def name_action(act: Act) -> str:
     return "".join(word.capitalize() for word in act.__name__.split("_"))
 
 
+def _with_recording(name: str, act: Act) -> Act:
+    """Writes its calls to the change log, except refused ones, with which any caller could flood it. An action notes
+    nothing itself if it writes a queue, a topic, a user or a key, since those writes do (`cqs.changes.notes`)."""
+
+    @wraps(act)
+    async def record(context: Context, request: Shape) -> Shape | None:
+        return await context.record(name, act(context, request))
+
+    return record
+
+
 def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str = "") -> Operation:
     """Derives input and output from the function's signature, and the name too unless it is given. The decoder reads
     `5.0` and `"5"` as 5. Raises LookupError."""
@@ -69,7 +81,7 @@ def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str =
         action=table[name],
         input=hints["request"],
         output=None if output is type(None) else output,
-        act=with_recording(table[name], act),
+        act=_with_recording(name, act) if table[name].effect == "logged" else act,
         decoder=msgspec.json.Decoder(hints["request"], strict=False),
     )
 

@@ -58,6 +58,8 @@ _OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name
 
 
 class SnsCodec:
+    namespace = xml.SNS_NAMESPACE
+
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
         action = parameters.get("Action", "")
@@ -83,9 +85,9 @@ class SnsCodec:
     def write_result(
         self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
     ) -> Reply:
-        body = xml.encode(operation.name, output, request_id, xml.SNS_NAMESPACE)
+        body = xml.encode(operation.name, output, request_id, self.namespace)
         return Reply(200, build_headers(request_id, xml.CONTENT_TYPE), body, undelivered)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
-        body = xml.encode_error(entry, text, request_id, xml.SNS_NAMESPACE)
+        body = xml.encode_error(entry, text, request_id, self.namespace)
         return Reply(entry.status, build_headers(request_id, xml.CONTENT_TYPE), body)

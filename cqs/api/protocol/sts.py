@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from cqs.api.errors import InvalidAction, WireError
 from cqs.api.operations import GET_CALLER_IDENTITY, Operation
-from cqs.api.protocol import form, xml
-from cqs.api.protocol.codec import Undelivered
-from cqs.api.protocol.query import build_headers, read_parameters
-from cqs.api.protocol.sns import find_word
+from cqs.api.protocol import form
+from cqs.api.protocol.query import read_parameters
+from cqs.api.protocol.sns import SnsCodec, find_word
 from cqs.api.request import Head, Reply, Request
 from cqs.shapes.shape import Shape
 
 VERSION = "2011-06-15"
-NAMESPACE = f"https://sts.amazonaws.com/doc/{VERSION}/"
 _ACTION = GET_CALLER_IDENTITY.name
 _THROTTLING = WireError("", "Throttling", 400)
 
@@ -23,7 +21,9 @@ def is_for_sts(request: Request) -> bool:
     return version == VERSION if version else find_word(request, b"Action=") == _ACTION
 
 
-class StsCodec:
+class StsCodec(SnsCodec):
+    namespace = f"https://sts.amazonaws.com/doc/{VERSION}/"
+
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
         action = parameters.get("Action", "")
@@ -34,14 +34,5 @@ class StsCodec:
     def find_action(self, request: Request, head: Head) -> str:
         return _ACTION if find_word(request, b"Action=") == _ACTION else ""
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
-        body = xml.encode(operation.name, output, request_id, NAMESPACE)
-        return Reply(200, build_headers(request_id, xml.CONTENT_TYPE), body, undelivered)
-
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
-        if entry.query_code == "RequestThrottled":
-            entry = _THROTTLING
-        body = xml.encode_error(entry, text, request_id, NAMESPACE)
-        return Reply(entry.status, build_headers(request_id, xml.CONTENT_TYPE), body)
+        return super().write_error(_THROTTLING if entry.query_code == "RequestThrottled" else entry, text, request_id)

@@ -149,7 +149,7 @@ async def change_server(root, monkeypatch):
 
 
 async def test_every_action_that_changes_something_leaves_one_line_without_secrets(monkeypatch):
-    """If this fails for a new action, call it above; or exempt it in `cqs.api.recording`."""
+    """If this fails for a new action, call it above; or change its effect in `cqs.action_table`."""
     root = await make_caller()
 
     await change_queues(root)
