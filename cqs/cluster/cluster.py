@@ -18,9 +18,9 @@ from cqs.cluster.failover import Failover
 from cqs.cluster.homes import Homes
 from cqs.cluster.leadership import Leadership
 from cqs.cluster.membership import Membership
-from cqs.errors import UnsupportedOperation
+from cqs.features import NAMES, Feature
 from cqs.sharding.shard import Shard
-from cqs.store.coordination import FEATURES, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
 from cqs.store.election import Election
 from cqs.store.global_store import GlobalStore
 
@@ -77,20 +77,19 @@ class Cluster:
         """The live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
         return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
 
-    async def find_nodes_without(self, feature: str) -> list[str]:
+    async def find_nodes_without(self, feature: Feature) -> list[str]:
         """The names of the live nodes, in any data centre, whose version lacks it. Raises StoreUnavailable."""
         if self.is_standalone:
             servers = self.election.servers if self.election is not None else ()
-            return [server.name for server in servers if feature not in server.features]
+            return [server.name for server in servers if feature.name not in server.features]
         await self.membership.refresh()
         everywhere = [self.membership.others, *(await self.read_remote_nodes()).values()]
-        return [node.name for nodes in everywhere for node in nodes if feature not in node.features]
+        return [node.name for nodes in everywhere for node in nodes if feature.name not in node.features]
 
-    async def require(self, feature: str, title: str) -> None:
-        """Raises UnsupportedOperation while a node is alive that lacks the feature; StoreUnavailable. `title` begins
-        the error's text: "Pools need"."""
-        if older := await self.find_nodes_without(feature):
-            raise UnsupportedOperation(f"{title} a newer version of CQS on these nodes: {', '.join(older)}.")
+    async def require(self, feature: Feature) -> None:
+        """Raises UnsupportedOperation while a node is alive that lacks the feature; StoreUnavailable."""
+        assert not feature.raises_version, "that takes `Backend.require`"
+        feature.refuse(await self.find_nodes_without(feature))
 
     async def leave(self) -> None:
         """This node stops: it gives up its leases and its membership. Raises StoreUnavailable, OutcomeUnknown."""
@@ -141,7 +140,7 @@ def build_clustered(
     return Cluster(
         clock,
         coordination,
-        Membership(coordination, clock, msgspec.structs.replace(me, features=FEATURES), router),
+        Membership(coordination, clock, msgspec.structs.replace(me, features=NAMES), router),
         Announcements(coordination),
         leadership=leadership,
         bootstrap=Leadership(coordination, clock, f"{_BOOTSTRAP} {datacenter}".strip(), holder),

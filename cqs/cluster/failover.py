@@ -18,8 +18,9 @@ import structlog
 
 from cqs.cache.router import Router
 from cqs.clock import Clock
+from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
-from cqs.store.coordination import LIVE_SERVERS, Coordination, Node
+from cqs.store.coordination import Coordination, Node
 
 DOWN_S = 3.0
 QUIET_S, QUIET_S_MAX = 30.0, 1_800.0
@@ -55,7 +56,7 @@ class Failover:
         servers, serving = self._router.list, filter_serving(nodes)
         self._observe(servers, serving)
         is_mine = [node.name for node in serving[:1]] == [me.name] and not self._router.refusal
-        changed = self._choose(servers) if is_mine and all(LIVE_SERVERS in node.features for node in nodes) else []
+        changed = self._choose(servers) if is_mine and all(LIVE_SERVERS.name in node.features for node in nodes) else []
         if changed and await self._coordination.replace_server_list(servers.revise(changed)):
             for server in changed:
                 _log.warning(

@@ -18,8 +18,8 @@ from cqs.cache.router import Router
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.failover import filter_serving, find_unreaching
 from cqs.errors import InvalidParameterValue, StoreUnavailable, UnsupportedOperation
+from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
-from cqs.store.coordination import LIVE_SERVERS
 from cqs.util.aio import with_timeout
 
 REACH_S, POLL_S = 8.0, 0.25
@@ -122,7 +122,7 @@ async def _check_changeable(cluster: Cluster) -> Router:
             "redis, and restart this server."
         )
     await cluster.membership.refresh()
-    older = [node.name for node in cluster.membership.others if LIVE_SERVERS not in node.features]
+    older = [node.name for node in cluster.membership.others if LIVE_SERVERS.name not in node.features]
     if older:
         raise UnsupportedOperation(f"The list stays as configured until these nodes are upgraded: {', '.join(older)}.")
     return cluster.router

@@ -33,8 +33,9 @@ import structlog
 
 from cqs.cache.router import Router
 from cqs.cluster.server_splits import ServerSplits
+from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ServerList, ServerState
-from cqs.store.coordination import LIVE_SERVERS, Coordination, Node, is_older
+from cqs.store.coordination import Coordination, Node, is_older
 
 _UNREAD = "this node has not read the list of Redis servers yet"
 _WAITING = "nodes of an older version have not given up their list of Redis servers yet"
@@ -86,7 +87,7 @@ class ServerLists:
     async def follow(self, me: Node, others: Sequence[Node], until_s: float) -> None:
         """`others` were read after `read`; the heartbeat before that holds until `until_s`."""
         router, users = self.router, [node for node in others if node.servers]
-        rivals = [node for node in users if LIVE_SERVERS not in node.features and node.servers != router.list.text]
+        rivals = [node for node in users if LIVE_SERVERS.name not in node.features and node.servers != router.list.text]
         winner = next((node for node in rivals if _has_precedence(node, me, router.list.text)), None)
         self._is_giving_way = winner is not None
         if winner is not None:

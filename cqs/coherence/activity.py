@@ -28,8 +28,9 @@ from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.registry import Registry
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.features import ACTIVITY_MARKS
 from cqs.queue import Queue
-from cqs.store.coordination import ACTIVITY_MARKS, PERIOD_MS
+from cqs.store.coordination import PERIOD_MS
 
 POLL_S = 5.0
 RETRY_S = 10.0

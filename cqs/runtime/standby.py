@@ -15,7 +15,7 @@ from dataclasses import replace
 import msgspec
 import structlog
 
-from cqs import __version__
+from cqs import __version__, features
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
@@ -23,7 +23,6 @@ from cqs.identity import Identities, Mode
 from cqs.runtime import backends, declared_users, identities, wiring
 from cqs.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
-from cqs.store.coordination import FEATURES
 from cqs.store.election import Election, Fitness
 from cqs.store.interface import PairServer
 from cqs.util.tasks import report_failure
@@ -59,7 +58,7 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
         name=name,
         url=url,
         version=__version__,
-        features=FEATURES,
+        features=features.NAMES,
         addresses=tuple(dict.fromkeys(filter(None, (config.clustering.node_url, *addresses)))) if peer_key else (),
         peer_key=peer_key,
         key_sample=identities.make_sample(config),

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from cqs.features import SINGLE_DELIVERY
 from cqs.options.table import DELIVERY
 from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.store.coordination import SINGLE_DELIVERY
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
@@ -18,7 +18,7 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     is_single = DELIVERY.parse(after.tags) is not None
     if is_single:
         engine.coherence.pop_path.check_possible()
-        await engine.cluster.require(SINGLE_DELIVERY, "Single delivery needs")
+        await engine.cluster.require(SINGLE_DELIVERY)
     return replace(after, is_single_delivery=is_single)
 
 

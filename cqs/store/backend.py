@@ -14,14 +14,15 @@ from typing import ClassVar, NamedTuple
 from cqs.clock import Clock
 from cqs.config import Config
 from cqs.errors import CqsError
+from cqs.features import Feature
 from cqs.identity import Identities
 from cqs.queue import Queue
 from cqs.sharding.server_list import ServerList
-from cqs.store.coordination import Coordination
+from cqs.store.coordination import Coordination, Node
 from cqs.store.election import Election
 from cqs.store.global_store import GlobalStore
 from cqs.store.identity import IdentityStore, MemoryIdentities
-from cqs.store.interface import Backups, ChangeTable, Store, StoreReport
+from cqs.store.interface import Backups, ChangeTable, PairServer, Store, StoreReport
 from cqs.store.memory import MemoryStore
 from cqs.store.scans import StoreScans
 from cqs.store.served import ServedMark
@@ -130,6 +131,28 @@ class Backend(ABC):
         """Also adds the observer to the store's group commit, if it has one."""
         return Gauges()
 
+    # For a server as above, and for a command that has borrowed the identities.
+
+    async def require(self, feature: Feature) -> None:
+        """Call it before the feature's first write. Raises UnsupportedOperation, and changes nothing, while a server
+        is alive that lacks it; StoreUnavailable, OutcomeUnknown. Then raises the store's version, if the feature does.
+        May be repeated, but is too slow for each message."""
+        await self._refuse_older(feature)
+        if feature.raises_version:
+            await self._raise_version(feature.format)
+            await self._refuse_older(feature)  # One may have started in between.
+
+    async def _refuse_older(self, feature: Feature) -> None:
+        feature.refuse(one.name for one in await self._read_servers() if feature.name not in one.features)
+
+    async def _read_servers(self) -> Sequence[Node | PairServer]:
+        """The live ones that share the store, in any data centre."""
+        return ()
+
+    @abstractmethod
+    async def _raise_version(self, version: int) -> None:
+        """Durable when it returns. A higher one stays."""
+
     # For commands and the doctor, which leave the store closed. A server may be using the data.
 
     def has_data(self) -> bool:
@@ -182,6 +205,9 @@ class MemoryBackend(Backend):
 
     async def open_identities(self) -> IdentityStore:
         return MemoryIdentities()
+
+    async def _raise_version(self, version: int) -> None:
+        """No other version will see this store."""
 
     def open_backups(self) -> Backups:
         raise CqsError("A server in memory has no store to back up or restore: use `cqs export` and `cqs import`.")

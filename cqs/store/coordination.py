@@ -22,15 +22,6 @@ from cqs.clock import Clock
 from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerList
 
-POOLS, ACTIVITY_MARKS, LIVE_SERVERS = "pools", "activity marks", "live servers"
-SHARDS, SINGLE_DELIVERY, WINDOWS, WEBHOOKS = "shards", "single delivery", "windows", "webhooks"
-CANCELLED_WEBHOOKS = "cancelled webhooks"
-FEATURES_OF_FIRST_PAIRS = (
-    *(POOLS, ACTIVITY_MARKS, LIVE_SERVERS, SHARDS, SINGLE_DELIVERY, WINDOWS, WEBHOOKS, CANCELLED_WEBHOOKS),
-)
-"""Those of a server of a pair that announces none."""
-FEATURES = FEATURES_OF_FIRST_PAIRS
-"""What this version can do, and an older one would get wrong."""
 PERIOD_MS = 300_000
 """Activity marks are kept by period: the time divided by this. All versions must agree on it."""
 _PURGE_EVERY = 1_024
@@ -52,7 +43,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     """The version of the program."""
     features: tuple[str, ...] = ()
-    """The FEATURES of its version."""
+    """The names of those that its version knows (`cqs.features`)."""
     lost: tuple[str, ...] = ()
     """The Redis servers that this node can't reach."""
     servers: str = ""

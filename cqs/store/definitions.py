@@ -7,39 +7,41 @@ A row without a definition is dead: its cells are gone (by TTL, or by a delete t
 silently.
 
 A queue that an older version would get wrong is wrapped as `{"format": 2, "queue": …}`. That version can't decode it,
-so it neither serves the queue in the wrong way nor drops settings when it saves it.
-
-    format 1 (not wrapped)   any other queue
-    format 2                 a pool
-    format 3                 a queue with a layout or single delivery
+so it neither serves the queue in the wrong way nor drops settings when it saves it. Format 1 is not wrapped, and
+`cqs.features` has the others.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Generic, TypeVar
 
 import msgspec
 import structlog
 
+from cqs.features import FEATURES, LAST_FORMAT
 from cqs.layout import SHARDS_MAX, derive_uid
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
 _log = structlog.get_logger("cqs.store")
+_FORMATS = {
+    field: one.format for one in FEATURES for field in Queue.__struct_fields__ if f"Queue.{field}" in one.fields
+}
 
 
 class _Wrapped(msgspec.Struct):
-    format: Literal[2, 3]
+    format: Annotated[int, msgspec.Meta(ge=2, le=LAST_FORMAT)]
     queue: Queue
 
 
 _decode_plain, _decode_wrapped = msgspec.json.Decoder(Queue).decode, msgspec.json.Decoder(_Wrapped).decode
 
 
-def choose_format(queue: Queue) -> Literal[1, 2, 3]:
-    return 3 if queue.layout or queue.is_single_delivery else 2 if queue.pool else 1
+def choose_format(queue: Queue) -> int:
+    """The highest of the features that have set a field of the queue."""
+    return max((number for field, number in _FORMATS.items() if getattr(queue, field)), default=1)
 
 
 def encode_queue(queue: Queue) -> str:

@@ -16,10 +16,10 @@ import msgspec
 
 from cqs import ids
 from cqs.errors import CqsError, StoreUnavailable
+from cqs.features import NAMES_OF_FIRST_PAIRS
 from cqs.identity import Identities
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
-from cqs.store.coordination import FEATURES_OF_FIRST_PAIRS
 from cqs.store.damage import Damage
 from cqs.topic import Topic, TopicName
 
@@ -375,7 +375,7 @@ class PairServer(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     url: str = ""
     version: str = ""
-    features: tuple[str, ...] = FEATURES_OF_FIRST_PAIRS
+    features: tuple[str, ...] = NAMES_OF_FIRST_PAIRS
     addresses: tuple[str, ...] = ()
     """URLs at which the other servers may reach it."""
     peer_key: bytes = b""

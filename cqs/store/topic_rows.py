@@ -15,11 +15,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import groupby
-from typing import Any, Literal
+from typing import Annotated, Any
 
 import msgspec
 from msgspec.structs import replace
 
+from cqs.features import WEBHOOKS
 from cqs.store.definitions import Definitions
 from cqs.store.interface import Unreadable
 from cqs.topic import Subscription, Topic, compare_subscriptions
@@ -28,12 +29,12 @@ COLUMNS = "account, name, subscription, definition"
 
 
 class _Wrapped(msgspec.Struct):
-    format: Literal[2]
+    format: Annotated[int, msgspec.Meta(ge=WEBHOOKS.format, le=WEBHOOKS.format)]
     subscription: Subscription
 
 
 def _encode_subscription(one: Subscription) -> str:
-    return msgspec.json.encode(one if one.is_queue else _Wrapped(2, one)).decode()
+    return msgspec.json.encode(one if one.is_queue else _Wrapped(WEBHOOKS.format, one)).decode()
 
 
 def _decode_subscription(text: str) -> Subscription:

@@ -27,12 +27,13 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from cqs.errors import UnreadableText
+from cqs.features import SHARED_VERSIONS
 from cqs.util.net import parse_hosts
 from cqs.util.text import read_text
 from spark_jobs.common.errors import JobError, NoStore
 from spark_jobs.common.session import IS_SPARK_3
+from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, check_version
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
-from spark_jobs.stores.sqlite import GENERATION_BITS
 
 VERSION = "3.5.1"
 _SCALA = "2.12" if IS_SPARK_3 else "2.13"
@@ -154,7 +155,9 @@ class Keyspace:
 def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
     """All messages of the keyspace, except those of purged or deleted queues, which are only waiting to be swept.
     Raises NoStore."""
-    messages = _table(spark, keyspace, "messages").select("queue_id", "row", "at", "incarnation", "body")
+    messages = _table(spark, keyspace, "messages")
+    for found in _table(spark, keyspace, "meta").where("name = 'schema_version'").collect():
+        check_version(f"Keyspace {keyspace.name} at {keyspace.place}", found["value"], SHARED_VERSIONS)
     living = _table(spark, keyspace, "queues").select(
         "uid",
         F.col("generation").cast("long").alias("generation"),
@@ -164,7 +167,7 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
         address_text(F.col("at"), F.col("row"), F.col("incarnation")).alias("address"),
         F.shiftright("queue_id", GENERATION_BITS).alias("uid"),
         F.col("queue_id").bitwiseAND(F.lit((1 << GENERATION_BITS) - 1)).alias("generation"),
-        F.md5("body").alias("md5"),
+        F.expr(BODY_MD5).alias("md5"),
     )
     return assign_to_queues(rows, living)
 

@@ -18,17 +18,17 @@ from typing import TYPE_CHECKING, Any
 from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import address_text
+from cqs.features import SHARED_VERSIONS
 from cqs.layout import SHARDS_MAX, derive_uid
 from cqs.util import conninfo
 from spark_jobs.common.errors import NoStore, StoreInUse
+from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version
 from spark_jobs.stores.shards import WRAPPED
-from spark_jobs.stores.sqlite import GENERATION_BITS, ROW_SCHEMA
 
 if TYPE_CHECKING:
     import psycopg
     import pyarrow as pa
 
-VERSION = 1
 _BATCH_ROWS = 10_000
 _URL = re.compile(r"postgres(ql)?://([^/?@\s]*@)?[^@\s]*")
 """In any other URL, libpq could take a part of the password for a host or a port, and name it in an error."""
@@ -90,8 +90,7 @@ class Schema:
         if connection.execute("SELECT to_regclass('schema_version')").fetchall() == [(None,)]:
             raise NoStore(f"{place} has no CQS tables that this user may read: name it with --postgres-schema.")
         ((version,),) = connection.execute("SELECT max(version) FROM schema_version")
-        if version != VERSION:
-            raise NoStore(f"{place} has version {version}, and this audit reads {VERSION}: use that of the servers.")
+        check_version(place, version, SHARED_VERSIONS)
 
 
 def _locate_authorities() -> None:
@@ -119,7 +118,7 @@ def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
 
     with schema.open_snapshot() as connection, connection.cursor("messages") as cursor:
         living = dict(_list_shards(connection))
-        cursor.execute("SELECT id, tail, queue, md5(body) FROM messages")
+        cursor.execute(f"SELECT id, tail, queue, {BODY_MD5} FROM messages")
         while found := cursor.fetchmany(_BATCH_ROWS):
             rows = [
                 {"address": address_text(key, tail), **living[queue], "md5": md5}

@@ -16,19 +16,18 @@ from typing import TYPE_CHECKING
 from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import address_text
+from cqs.features import FILE_VERSIONS
 from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.common.staging import coalesce_if_small, local_frame
 from spark_jobs.journal.files import is_locked
+from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 FILE_NAME, LOCK_NAME = "messages.db", "lock"
-ROW_SCHEMA = "address string, uid long, generation long, md5 string"
-GENERATION_BITS = 15
-"""Low bits of a queue's storage ID, in all stores; its shard's uid is in the bits above."""
-_ROWS = "SELECT id, queue, tail, body FROM messages WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
+_ROWS = f"SELECT id, queue, tail, {BODY_MD5} FROM messages WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
 _BATCH_ROWS = 1_000
 """Rows per transaction, so that a running server can checkpoint its WAL in between."""
 
@@ -39,6 +38,8 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
     path = find_database(data_dir, is_running=is_running)
     try:
         with closing(_opened(str(path))) as connection:
+            ((version,),) = connection.execute("SELECT max(value) FROM meta WHERE name = 'schema_version'")
+            check_version(str(path), version, FILE_VERSIONS)
             low, high = connection.execute("SELECT min(id), max(id) FROM messages").fetchone()
             defined = connection.execute("SELECT uid, generation, definition FROM queues")
             living = [(uid, generation, str(text).startswith(WRAPPED)) for uid, generation, text in defined]
@@ -78,6 +79,7 @@ def _read(path: str, first: int, end: int) -> Iterator[pa.RecordBatch]:
     import pyarrow as pa
 
     with closing(_opened(path)) as connection:
+        connection.create_function("md5", 1, lambda body: hashlib.md5(body, usedforsecurity=False).hexdigest())
         while True:
             rows = []
             for row in connection.execute(_ROWS, (first, end, _BATCH_ROWS)):
@@ -88,11 +90,10 @@ def _read(path: str, first: int, end: int) -> Iterator[pa.RecordBatch]:
             yield pa.RecordBatch.from_pylist(rows)
 
 
-def _to_row(key: int, queue: int, tail: int, body: bytes) -> dict[str, object]:
-    """A row without its body, so that no more than one body is in memory at a time."""
+def _to_row(key: int, queue: int, tail: int, md5: str) -> dict[str, object]:
     return {
         "address": address_text(key, tail),
         "uid": queue >> GENERATION_BITS,
         "generation": queue & ((1 << GENERATION_BITS) - 1),
-        "md5": hashlib.md5(body, usedforsecurity=False).hexdigest(),
+        "md5": md5,
     }

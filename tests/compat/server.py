@@ -88,6 +88,12 @@ class Server(Started):
     def kill(self) -> None:
         self._node.kill()
 
+    def pause(self) -> None:
+        self._node.pause()
+
+    def resume(self) -> None:
+        self._node.resume()
+
     def run(self, *arguments: str, stdin: str = "", module: str = "cqs") -> str:
         """Runs a `cqs` command or another module with this server's code, settings and endpoint; returns its output."""
         command, environment = [sys.executable, "-m", module, *arguments], os.environ | self._node.environment

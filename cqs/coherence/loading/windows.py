@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from cqs.cache.interface import QueueCache, Window
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
+from cqs.features import WINDOWS
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.coordination import WINDOWS
 
 UNLIMITED = 1 << 40
 SETTLE_S = 60.0
@@ -35,7 +35,7 @@ class Windows:
     def is_on(self) -> bool:
         """Whether all nodes that share the cache know windows."""
         others = self.cluster.membership.others
-        return not others or all([WINDOWS in node.features for node in others])
+        return not others or all([WINDOWS.name in node.features for node in others])
 
     def choose_size(self, queue: Queue, has_groups: bool) -> int:
         """The window of a put; 0 = none."""

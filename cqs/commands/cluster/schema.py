@@ -83,7 +83,8 @@ def apply(
 
     options = replace(build_options(wanted), datacenter="", is_each=False)
     done = asyncio.run(schema.apply(options, copies, grace_s))
-    click.echo(f"Keyspace {options.keyspace} at {options.place}: schema version {schema.VERSION} {done}.")
+    version = asyncio.run(schema.read_version(options))
+    click.echo(f"Keyspace {options.keyspace} at {options.place}: schema version {version} {done}.")
     if grace_s is not None:
         click.echo(f"The gc_grace of its messages is {grace_s} s.")
 

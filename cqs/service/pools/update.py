@@ -7,10 +7,10 @@ import contextlib
 from msgspec.structs import replace
 
 from cqs.errors import CqsError, InvalidParameterValue
+from cqs.features import POOLS
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.pools import rules as pool_rules
-from cqs.store.coordination import POOLS
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
@@ -33,7 +33,7 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 async def _check_possible(engine: Engine, queue: Queue) -> None:
     if queue.settings.is_fifo:
         raise InvalidParameterValue.of("true", "TagValue", f"A FIFO queue can't be a pool ({pool_rules.POOL_TAG}).")
-    await engine.cluster.require(POOLS, "Pools need")
+    await engine.cluster.require(POOLS)
 
 
 async def apply(engine: Engine, before: Queue, after: Queue) -> None:

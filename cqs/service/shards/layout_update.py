@@ -14,13 +14,13 @@ from functools import partial
 from msgspec.structs import replace
 
 from cqs.errors import CqsError
+from cqs.features import SHARDS
 from cqs.layout import Layout
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.shards import rules as shard_rules
 from cqs.service.shards.rules import SHARDS_TAG
 from cqs.sharding.shard import shard_of
-from cqs.store.coordination import SHARDS
 from cqs.util.aio import run_concurrently
 
 FILLS_AT_ONCE = 4
@@ -40,7 +40,7 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
         layout = layout.resize(wanted.clamp(layout.writable), engine.clock.now_ms())
         is_needed = layout.extent > 1 or wanted.high > 1
         if is_needed and after.layout is None:
-            await engine.cluster.require(SHARDS, "Shards need")
+            await engine.cluster.require(SHARDS)
         after = replace(after, layout=layout if is_needed else None)
     shard_rules.check_settings(after)
     return after

@@ -11,12 +11,12 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from cqs.errors import InvalidParameter, NotFound, SubscriptionLimitExceeded
+from cqs.features import WEBHOOKS
 from cqs.identity import Caller
 from cqs.queue import name_of_arn
 from cqs.service.engine import Engine
 from cqs.service.topics import rules, topics
 from cqs.service.webhooks import backlog, urls
-from cqs.store.coordination import WEBHOOKS
 from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
 
 _NOT_SERVED = ("sms", "application", "lambda", "firehose")
@@ -61,7 +61,7 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
     webhook then needs `confirmation.request`. Also raises SubscriptionLimitExceeded; UnsupportedOperation while a
     node is alive that knows only queues."""
     if not new.is_queue:
-        await engine.cluster.require(WEBHOOKS, "Subscriptions other than those of queues need")
+        await engine.cluster.require(WEBHOOKS)
 
     def change(current: Topic) -> Topic:
         existing = find_same(current, new)

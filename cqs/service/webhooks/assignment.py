@@ -11,10 +11,10 @@ from contextlib import suppress
 
 from cqs.cluster.cluster import Cluster
 from cqs.errors import CqsError
+from cqs.features import WEBHOOKS
 from cqs.queue import Queue
 from cqs.service.webhooks.sender import Outlet, Sender
 from cqs.sharding.rendezvous import Ring
-from cqs.store.coordination import WEBHOOKS
 from cqs.topic import WEBHOOK_ACCOUNT
 from cqs.util.aio import with_timeout
 
@@ -72,5 +72,5 @@ class Assignment:
             f"{datacenter}/{node.name}"
             for datacenter, nodes in everywhere.items()
             for node in nodes
-            if node.is_open and not node.is_draining and WEBHOOKS in node.features
+            if node.is_open and not node.is_draining and WEBHOOKS.name in node.features
         }

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 
 from cqs import ids
 from cqs.errors import InvalidParameter
+from cqs.features import CANCELLED_WEBHOOKS
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import envelope, subscriptions, topics
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
-from cqs.store.coordination import CANCELLED_WEBHOOKS
 from cqs.topic import Subscription, Topic
 
 BAD_TOKEN = "Token"

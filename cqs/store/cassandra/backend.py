@@ -9,12 +9,13 @@ from cqs.config.settings import Backends
 from cqs.config.tls_files import build_cassandra_context
 from cqs.errors import CqsError
 from cqs.store.backend import Backend, Catalogued, Health, Peers
-from cqs.store.cassandra import checks, probe
+from cqs.store.cassandra import checks, probe, schema
 from cqs.store.cassandra.coordination import CassandraCoordination
 from cqs.store.cassandra.global_store import CassandraGlobalStore
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.store import CassandraStore
+from cqs.store.coordination import Node, keep_newest
 from cqs.store.identity import IdentityStore
 from cqs.store.interface import Backups, StoreReport
 from cqs.store.scans import StoreScans
@@ -62,6 +63,14 @@ class CassandraBackend(Backend):
             return Peers(coordination)
         remote = [one for one in store.datacenters if one != home]
         return Peers(coordination, home, remote, CassandraGlobalStore(store, self._clock))
+
+    async def _read_servers(self) -> list[Node]:
+        peers = self.find_peers()
+        everywhere = [await peers.coordination.nodes(name) for name in ("", *peers.remote_datacenters)]
+        return [node for nodes in everywhere for node in keep_newest(nodes)]
+
+    async def _raise_version(self, version: int) -> None:
+        await schema.raise_version(self.store.session, version)
 
     def build_scans(self) -> StoreScans:
         takeovers = self.store.takeovers

@@ -14,11 +14,15 @@ from enum import StrEnum
 from importlib import resources
 
 from cqs.errors import StoreUnavailable
+from cqs.features import SHARED_VERSIONS
 from cqs.store.cassandra.driver.connect import ClusterConnection
+from cqs.store.cassandra.driver.lwt import decide
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import whole
+from cqs.store.cassandra.statements import READ_META, REPLACE_META, Write, whole
 
 VERSION = 1
+"""Of a new keyspace; a feature may raise it (`cqs.features`)."""
 TOPICS = "topics"
 """The one table that a node can start without."""
 _VERSION_NAME = "schema_version"
@@ -98,6 +102,16 @@ async def apply(options: Options, replicas: dict[str, int], grace_s: int | None 
         await link.close()
 
 
+async def read_version(options: Options) -> str | None:
+    """None = there is no schema. Raises StoreUnavailable."""
+    link = ClusterConnection(options)
+    await link.connect()
+    try:
+        return await _version(link, options, await graces_of(link, options))
+    finally:
+        await link.close()
+
+
 async def _update(link: ClusterConnection, options: Options, statements: list[str]) -> Outcome:
     if not statements:
         return Outcome.IN_PLACE
@@ -150,11 +164,26 @@ async def check(link: ClusterConnection, options: Options) -> None:
         )
 
 
+async def raise_version(session: Session, version: int) -> None:
+    """Raises StoreUnavailable, OutcomeUnknown."""
+
+    async def read() -> int:
+        return int(whole(await session.read(READ_META, (_VERSION_NAME,)))[0][0])
+
+    async def is_raised() -> bool:
+        return await read() >= version
+
+    if (found := await read()) < version:
+        write = Write(REPLACE_META, (str(version), _VERSION_NAME, str(found)))
+        if not ((await decide(session, [write], is_raised))[0] or await is_raised()):
+            raise StoreUnavailable("Another node has just changed the version of the keyspace. Try again.")
+
+
 def _check(found: str, options: Options) -> None:
-    if found != str(VERSION):
+    if found not in map(str, SHARED_VERSIONS):
         raise WrongSchema(
             f"Keyspace {options.keyspace} at {options.place} has schema version {found}, this cqs-server needs version "
-            f"{VERSION}: use the version of cqs-server that made it, or another keyspace."
+            f"{SHARED_VERSIONS[-1]}: use the version of cqs-server that made it, or another keyspace."
         )
 
 

@@ -14,7 +14,7 @@ from cqs.errors import ConfigError, CqsError, StoreUnavailable
 from cqs.identity import Identities
 from cqs.store.backend import Backend, Catalogued, Gauges, Health
 from cqs.store.identity import IdentityStore
-from cqs.store.interface import Backups, ChangeTable, StoreReport
+from cqs.store.interface import Backups, ChangeTable, PairServer, StoreReport
 from cqs.store.postgres import checks, schema, url
 from cqs.store.postgres.catalog import PostgresCatalog
 from cqs.store.postgres.changes import PostgresChanges
@@ -116,8 +116,15 @@ class PostgresBackend(Backend):
             yield PostgresChanges(connection)
 
     async def read_key_samples(self) -> dict[str, bytes]:
+        return {one.name: one.key_sample for one in await self._read_servers()}
+
+    async def _read_servers(self) -> list[PairServer]:
         async with self._connect() as connection:
-            return {one.name: one.key_sample for one in await checks.read_servers(connection, self._database.schema)}
+            return await checks.read_servers(connection, self._database.schema)
+
+    async def _raise_version(self, version: int) -> None:
+        async with self._connect() as connection:
+            await schema.raise_version(connection, self._database.schema, version)
 
     def open_backups(self) -> Backups:
         raise CqsError(

@@ -2,7 +2,7 @@
 
 The table `schema_version` has two numbers:
 
-    version       what a server must know to use the tables. One that finds another refuses to start.
+    version       what a server must know to use the tables (`cqs.features`). One that doesn't refuses to start.
     migrations    how many files of migrations/ have run after schema.sql. One that finds more works all the same.
 
 So a migration only adds, or replaces a function by one that does as much. It must bear being run over its own objects,
@@ -16,10 +16,11 @@ import os
 from importlib.resources import files
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.features import SHARED_VERSIONS
 from cqs.store.postgres.connection import Connection
 from cqs.store.postgres.errors import Locked
 
-VERSION, MIGRATIONS = 1, 1
+MIGRATIONS = 1
 LOCKED_TRIES_MAX, RETRY_S = 5, 1.0
 _FIND = """SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = 'schema_version'),
     (SELECT min(relname::text) FROM pg_class WHERE relnamespace = n.oid) FROM pg_namespace n WHERE nspname = $1"""
@@ -44,9 +45,10 @@ async def has_tables(connection: Connection, schema: str) -> bool:
             raise StoreUnavailable(f"{place} has {any_table} of another program: choose another postgres_schema.")
         return False
     ((version,),) = await connection.query(f'SELECT max(version) FROM "{schema}".schema_version')
-    if version != VERSION:
+    if version not in SHARED_VERSIONS:
         raise StoreUnavailable(
-            f"{place} has version {version}, and this cqs-server reads {VERSION}: use the version that wrote it."
+            f"{place} has version {version}, and this cqs-server reads {SHARED_VERSIONS[-1]}: use the version that "
+            "wrote it."
         )
     if (denied := (await connection.query(_FIND_DENIED, schema))[0][0]) is not None:
         raise StoreUnavailable(f"{place}: this user may not read and write {denied}. Use the schema's owner.")
@@ -60,6 +62,14 @@ async def prepare(connection: Connection, schema: str) -> None:
         await _create(connection, schema)
     for number in range(await _count_migrations(connection, schema) + 1, MIGRATIONS + 1):
         await _migrate(connection, schema, number)
+
+
+async def raise_version(connection: Connection, schema: str, version: int) -> None:
+    """A server of 0.4 that was paused meanwhile would serve on without reading the version, so it loses its heartbeat.
+    Raises StoreUnavailable, OutcomeUnknown."""
+    await connection.run_script(f"""{_SETTINGS.format(schema)} SELECT require_durability();
+        UPDATE schema_version SET version = greatest(version, {version:d});
+        DROP FUNCTION IF EXISTS heartbeat(bigint, text, text, bigint)""")
 
 
 async def _create(connection: Connection, schema: str) -> None:

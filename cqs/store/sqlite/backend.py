@@ -7,6 +7,7 @@ import os
 import shutil
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 from cqs.clock import Clock
 from cqs.config import Config
@@ -19,8 +20,8 @@ from cqs.store.sqlite import health, probe
 from cqs.store.sqlite.backup import SqliteBackups
 from cqs.store.sqlite.data_dir import LOCK_NAME, list_files, list_marks, wal_fault
 from cqs.store.sqlite.errors import IF_DAMAGED
-from cqs.store.sqlite.identity import IdentityFile, SqliteIdentities
-from cqs.store.sqlite.schema import FILE_NAME
+from cqs.store.sqlite.identity import HasThreads, IdentityFile, SqliteIdentities
+from cqs.store.sqlite.schema import FILE_NAME, raise_version
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.finding import Finding, error, ok
 from cqs.util.plural import counted
@@ -36,6 +37,7 @@ class SqliteBackend(Backend):
         self._file = self._folder / FILE_NAME
         self.location = str(self._folder)
         self.store = SqliteStore(self._folder, clock, has_writer_process=config.backends.sqlite_writer == "process")
+        self._holder: HasThreads = self.store
 
     async def open_identities(self) -> IdentityStore:
         identities = SqliteIdentities(self.store)
@@ -78,6 +80,9 @@ class SqliteBackend(Backend):
             return math.nan, math.nan
         return usage.total, usage.free
 
+    async def _raise_version(self, version: int) -> None:
+        await self._holder.executors.write(partial(raise_version, version=version))
+
     def has_data(self) -> bool:
         return self._file.exists() or bool(list_marks(self._folder))
 
@@ -85,11 +90,13 @@ class SqliteBackend(Backend):
     async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
         file = IdentityFile(self._folder)
         await file.open()
+        self._holder = file
         try:
             identities = SqliteIdentities(file)
             await identities.open()
             yield identities
         finally:
+            self._holder = self.store
             await file.close()
 
     def open_backups(self) -> SqliteBackups:

@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Literal
 
 from cqs.errors import StoreUnavailable
+from cqs.features import FILE_VERSIONS
 from cqs.identity import Identities
 from cqs.queue import Queue
 from cqs.store import rows
 from cqs.store.sqlite import catalog, topics
 from cqs.store.sqlite.data_dir import wal_fault
 from cqs.store.sqlite.identity import read_identities
-from cqs.store.sqlite.schema import FILE_NAME, VERSIONS
+from cqs.store.sqlite.schema import FILE_NAME
 from cqs.topic import Topic
 
 
@@ -96,6 +97,6 @@ def find_problem(connection: sqlite3.Connection, *, check: Literal["quick_check"
     if not {"meta", "messages"} <= tables:
         return "it is an SQLite file of another program" if tables else "it is empty"
     (version,) = connection.execute("SELECT max(value) FROM meta WHERE name = 'schema_version'").fetchone()
-    if version in VERSIONS:
+    if version in FILE_VERSIONS:
         return ""
-    return f"it has schema version {version}, and at most {VERSIONS[-1]} is expected"
+    return f"it has schema version {version}, and at most {FILE_VERSIONS[-1]} is expected"

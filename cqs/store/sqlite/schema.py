@@ -21,12 +21,12 @@ import sqlite3
 from pathlib import Path
 
 from cqs.errors import StoreUnavailable
+from cqs.features import FILE_VERSIONS
 from cqs.util import files
 
 SCHEMA_VERSION = 1
-VERSIONS = (1, 2, 3)
-"""A file's version is the highest format of a definition that it ever held (`cqs.store.definitions`). An older program
-must refuse it: it would take the messages of a queue that it can't read for garbage."""
+"""Of a new file. It rises to the highest format that the file ever held (`cqs.features`). An older program must refuse
+it: it would take the messages of a queue that it can't read for garbage."""
 FILE_NAME = "messages.db"
 PAGE_BYTES = 8_192
 CACHE_KIB = 4_096
@@ -157,9 +157,9 @@ def create_or_check(connection: sqlite3.Connection, path: Path) -> None:
     )
     if row is None:
         raise StoreUnavailable(f"{path} is an SQLite file of another program: choose another data directory.")
-    if row[0] not in VERSIONS:
+    if row[0] not in FILE_VERSIONS:
         raise StoreUnavailable(
-            f"{path} has schema version {row[0]}, this cqs-server reads versions up to {VERSIONS[-1]}: "
+            f"{path} has schema version {row[0]}, this cqs-server reads versions up to {FILE_VERSIONS[-1]}: "
             "use the version of cqs-server that wrote it, or another data directory."
         )
     connection.executescript(ADDITIONS)
@@ -185,7 +185,7 @@ def add_index(connection: sqlite3.Connection, path: Path) -> str:
 
 
 def raise_version(connection: sqlite3.Connection, version: int) -> None:
-    """For the transaction that stores a definition of this format."""
+    """Before the first row of this format is stored, or in the same transaction."""
     connection.execute("UPDATE meta SET value = ? WHERE name = 'schema_version' AND value < ?", (version, version))
 
 

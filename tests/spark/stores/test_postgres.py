@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from cqs import ids
-from cqs.store.postgres import schema as stored_schema
+from cqs.features import SHARED_VERSIONS
 from cqs.testing.clock import ManualClock
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import Postgres
@@ -99,7 +99,7 @@ def test_what_cannot_be_reconciled_is_refused_before_spark_starts_without_the_pa
     with pytest.raises(NoStore, match=r"definition of the queue \S+ can't be read"):
         next(read_batches(Schema(home.url, home.schema)))
     home.ask("UPDATE schema_version SET version = version + 1")
-    assert f"has version {stored_schema.VERSION + 1}, and this audit reads {stored_schema.VERSION}" in refuse(home.url)
+    assert f"has version 2, and this audit reads {SHARED_VERSIONS[-1]}" in refuse(home.url)
 
 
 def test_the_systems_authorities_are_those_of_python(monkeypatch):

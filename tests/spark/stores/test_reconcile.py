@@ -5,7 +5,9 @@ from __future__ import annotations
 
 import asyncio
 import random
+import sqlite3
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -23,7 +25,7 @@ from spark_jobs.stores.options import store_settings, to_keyspace
 from spark_jobs.stores.sqlite import read_sqlite
 from tests import cassandra_server
 from tests.cassandra_server import options_of
-from tests.contract.cassandra.home import make_keyspace
+from tests.contract.cassandra.home import ask, make_keyspace
 from tests.needs import needs
 from tests.spark import planted
 from tests.spark.planted import InCassandra, InSqlite
@@ -55,6 +57,11 @@ def test_faults_in_sqlite_are_found(spark: SparkSession, tmp_path: Path) -> None
     check(audited(spark, folder, read_sqlite(spark, str(folder))))
     assert list(tmp_path.iterdir()) == [folder]
 
+    with closing(sqlite3.connect(folder / "messages.db")) as db, db:
+        db.execute("UPDATE meta SET value = 99 WHERE name = 'schema_version'")
+    with pytest.raises(NoStore, match="has version 99, and this audit reads"):
+        read_sqlite(spark, str(folder))
+
 
 @needs("java", "mvn")
 @pytest.mark.extended
@@ -67,6 +74,10 @@ def test_faults_in_cassandra_are_found(
     keyspace = Keyspace(f"127.0.0.1:{cassandra_ring.port}", "audited")
 
     check(audited(spark, tmp_path, read_cassandra(spark, keyspace)))
+
+    asyncio.run(ask(options, "UPDATE meta SET value = '99' WHERE name = 'schema_version' IF EXISTS"))
+    with pytest.raises(NoStore, match="has version 99, and this audit reads"):
+        read_cassandra(spark, keyspace)
 
 
 @needs("java", "mvn")

@@ -1,0 +1,59 @@
+"""The table of stored features: what a version writes to the store that an older one would get wrong.
+
+A feature has up to three guards:
+
+    servers   Each announces the names that it knows. A feature is not used while a live one lacks it.
+    record    A queue or subscription is wrapped with its `format`, which an older version can't decode.
+    store     Its schema version is raised to the `format`, for good. Every release refuses a version that it does not
+              know, also that of a backup.
+
+Rows are only appended, and a new format is the next number after LAST_FORMAT. So one number says all that a program
+must know to open a store. SQLite's version is also raised by each queue's format.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cqs.errors import UnsupportedOperation
+
+
+@dataclass(frozen=True, slots=True)
+class Feature:
+    name: str
+    """As servers announce it; it never changes."""
+    subject: str
+    """Begins the refusal: "Pools need"."""
+    format: int
+    """1 = its records look like any other."""
+    raises_version: bool
+    """No older version may open a store that has used it (`Backend.require`)."""
+    fields: tuple[str, ...]
+    """What it adds to stored types, as "Struct.field" or "Enum.value"; the rows of 0.4.0 name only the chief one. A
+    queue gets the format if a field of `Queue` itself is set."""
+
+    def refuse(self, older: Iterable[str]) -> None:
+        """Raises UnsupportedOperation if there are any of these: the names of servers that lack it."""
+        if names := ", ".join(older):
+            raise UnsupportedOperation(f"{self.subject} a newer version of CQS on these nodes: {names}.")
+
+
+POOLS = Feature("pools", "Pools need", 2, False, ("Queue.pool",))
+ACTIVITY_MARKS = Feature("activity marks", "Activity marks need", 1, False, ())
+LIVE_SERVERS = Feature("live servers", "Changes of cache servers need", 1, False, ())
+SHARDS = Feature("shards", "Shards need", 3, False, ("Queue.layout",))
+SINGLE_DELIVERY = Feature("single delivery", "Single delivery needs", 3, False, ("Queue.is_single_delivery",))
+WINDOWS = Feature("windows", "Windows need", 1, False, ())
+WEBHOOKS = Feature("webhooks", "Subscriptions other than those of queues need", 2, False, ("Subscription.protocol",))
+CANCELLED_WEBHOOKS = Feature("cancelled webhooks", "Cancelled webhooks need", 1, False, ("Subscription.is_cancelled",))
+
+FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
+NAMES = tuple(one.name for one in FEATURES)
+NAMES_OF_FIRST_PAIRS = NAMES[:8]
+"""Those of a server of a pair that announces none."""
+LAST_FORMAT = max(one.format for one in FEATURES)
+FILE_VERSIONS = tuple(range(1, LAST_FORMAT + 1))
+"""The schema versions of SQLite that this program reads."""
+SHARED_VERSIONS = (1, *(one.format for one in FEATURES if one.raises_version))
+"""Those of PostgreSQL and Cassandra."""

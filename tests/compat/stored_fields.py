@@ -1,0 +1,44 @@
+"""Lists the fields and enum values of all that is stored whole, in a store or in Redis. Run with a release's code, it
+prints `stored_fields.txt`. Heartbeats are left out: only their own server writes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+from msgspec import inspect
+
+from cqs.cache.redis.codec import _Content
+from cqs.identity import Identities
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.service.import_checkpoints import _Record
+from cqs.sharding.server_list import ServerList
+from cqs.store.global_store import QueueChange
+from cqs.store.interface import Lease, MoveTask
+from cqs.store.rows import _Meta
+from cqs.topic import Topic
+
+ROOTS = (Queue, Topic, Identities, Message, _Meta, _Content, Lease, MoveTask, QueueChange, ServerList, _Record)
+
+
+def list_fields(*roots: type) -> set[str]:
+    """As "Type.name", with those of all types inside."""
+    return set(_walk(inspect.multi_type_info(roots)))
+
+
+def _walk(part: object) -> Iterator[str]:
+    if isinstance(part, inspect.EnumType):
+        yield from (f"{part.cls.__name__}.{member.value}" for member in part.cls)
+    elif hasattr(part, "fields"):
+        yield from (f"{part.cls.__name__}.{field.encode_name}" for field in part.fields)
+        yield from _walk(tuple(field.type for field in part.fields))
+    elif isinstance(part, inspect.Type):
+        yield from _walk(msgspec.structs.astuple(part))
+    elif isinstance(part, tuple):
+        for one in part:
+            yield from _walk(one)
+
+
+if __name__ == "__main__":
+    print("\n".join(sorted(list_fields(*ROOTS))))
