@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from operator import attrgetter
 
 from cqs.errors import UnsupportedOperation
 
@@ -31,7 +32,7 @@ class Feature:
     """No older version may open a store that has used it (`Backend.require`)."""
     fields: tuple[str, ...]
     """What it adds to stored types, as "Struct.field" or "Enum.value"; the rows of 0.4.0 name only the chief one. A
-    queue gets the format if a field of `Queue` itself is set."""
+    queue uses the feature while such a field of `Queue` or `Settings` is true, so its default must not be."""
 
     def refuse(self, older: Iterable[str]) -> None:
         """Raises UnsupportedOperation if there are any of these: the names of servers that lack it."""
@@ -57,3 +58,14 @@ FILE_VERSIONS = tuple(range(1, LAST_FORMAT + 1))
 """The schema versions of SQLite that this program reads."""
 SHARED_VERSIONS = (1, *(one.format for one in FEATURES if one.raises_version))
 """Those of PostgreSQL and Cassandra."""
+_OF_QUEUES = [
+    (attrgetter(field.removeprefix("Queue.").replace("Settings.", "settings.")), one)
+    for one in FEATURES
+    for field in one.fields
+    if field.startswith(("Queue.", "Settings."))
+]
+
+
+def list_used(queue: object) -> list[Feature]:
+    """By this `Queue`. They decide its format, and what a change of it requires of the other servers."""
+    return [feature for read, feature in _OF_QUEUES if read(queue)]

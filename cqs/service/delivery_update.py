@@ -4,21 +4,19 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from cqs.features import SINGLE_DELIVERY
 from cqs.options.table import DELIVERY
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 
 
-async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` in the mode that its tags now ask for. `before` is None for a new queue. Raises InvalidParameterValue;
-    UnsupportedOperation where the promise can't be kept; StoreUnavailable."""
+    UnsupportedOperation where the promise can't be kept."""
     if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
         return after
     is_single = DELIVERY.parse(after.tags) is not None
     if is_single:
         engine.coherence.pop_path.check_possible()
-        await engine.cluster.require(SINGLE_DELIVERY)
     return replace(after, is_single_delivery=is_single)
 
 

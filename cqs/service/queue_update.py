@@ -21,6 +21,7 @@ import msgspec
 
 from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
+from cqs.features import list_used
 from cqs.queue import Queue
 from cqs.service import delivery_update
 from cqs.service.datacenters.change_log import write_logged
@@ -77,8 +78,12 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with all that follows from its tags. `before` is None for a new queue. Raises InvalidParameterValue,
     UnsupportedOperation, StoreUnavailable."""
-    after = await delivery_update.derive(engine, before, after)
-    return await layout_update.derive(engine, before, await pool_update.derive(engine, before, after))
+    after = delivery_update.derive(engine, before, after)
+    after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
+    for feature in list_used(after):
+        if before is None or feature not in list_used(before):
+            await engine.cluster.require(feature)
+    return after
 
 
 async def create(engine: Engine, queue: Queue) -> Queue:

@@ -19,16 +19,13 @@ from typing import Annotated, Any, Generic, TypeVar
 import msgspec
 import structlog
 
-from cqs.features import FEATURES, LAST_FORMAT
+from cqs.features import LAST_FORMAT, list_used
 from cqs.layout import SHARDS_MAX, derive_uid
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
 _log = structlog.get_logger("cqs.store")
-_FORMATS = {
-    field: one.format for one in FEATURES for field in Queue.__struct_fields__ if f"Queue.{field}" in one.fields
-}
 
 
 class _Wrapped(msgspec.Struct):
@@ -41,7 +38,7 @@ _decode_plain, _decode_wrapped = msgspec.json.Decoder(Queue).decode, msgspec.jso
 
 def choose_format(queue: Queue) -> int:
     """The highest of the features that have set a field of the queue."""
-    return max((number for field, number in _FORMATS.items() if getattr(queue, field)), default=1)
+    return max((one.format for one in list_used(queue)), default=1)
 
 
 def encode_queue(queue: Queue) -> str:

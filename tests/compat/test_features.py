@@ -4,8 +4,9 @@ import re
 
 import msgspec
 
-from cqs.features import FEATURES, NAMES, NAMES_OF_FIRST_PAIRS
+from cqs.features import FEATURES, NAMES, NAMES_OF_FIRST_PAIRS, list_used
 from cqs.identity import User
+from cqs.queue import Queue
 from tests.compat.server import HERE, ROOT
 from tests.compat.stored_fields import ROOTS, list_fields
 
@@ -55,4 +56,10 @@ def test_a_new_row_has_its_own_name_and_the_next_format():
     assert len(set(NAMES)) == len(NAMES)
     assert formats == list(range(4, 4 + len(formats)))
     for one in new:  # Otherwise nothing would write its format.
-        assert one.format == 1 or one.raises_version or any(field.startswith("Queue.") for field in one.fields)
+        is_of_queues = any(field.startswith(("Queue.", "Settings.")) for field in one.fields)
+        assert one.format == 1 or one.raises_version or is_of_queues, f"{one.name}: name a field of Queue or Settings"
+
+
+def test_a_plain_queue_uses_no_feature():
+    """A field that is true by default would lock older versions out of every queue."""
+    assert not list_used(Queue(account="1", name="q", region="r", uid=0, created_ms=0, modified_ms=0))

@@ -7,16 +7,14 @@ import contextlib
 from msgspec.structs import replace
 
 from cqs.errors import CqsError, InvalidParameterValue
-from cqs.features import POOLS
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.pools import rules as pool_rules
 
 
-async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with the pool that its tags now describe, under a new version if that changed. `before` is None for a new
-    queue. Raises InvalidParameterValue; UnsupportedOperation while a node is alive that knows no pools;
-    StoreUnavailable."""
+    queue. Raises InvalidParameterValue."""
     old_tags, old = ({}, None) if before is None else (before.tags, before.pool)
     pool = after.pool
     if not engine.tuning.is_strict and any(old_tags.get(tag) != after.tags.get(tag) for tag in pool_rules.TAGS):
@@ -25,15 +23,9 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
             pool = replace(pool, version=after.pool.version, tenants=after.pool.tenants)
     if pool is None or pool == old:
         return replace(after, pool=pool)
-    if old is None:
-        await _check_possible(engine, after)
-    return replace(after, pool=replace(pool, version=1 if before is None else before.version + 2))
-
-
-async def _check_possible(engine: Engine, queue: Queue) -> None:
-    if queue.settings.is_fifo:
+    if old is None and after.settings.is_fifo:
         raise InvalidParameterValue.of("true", "TagValue", f"A FIFO queue can't be a pool ({pool_rules.POOL_TAG}).")
-    await engine.cluster.require(POOLS)
+    return replace(after, pool=replace(pool, version=1 if before is None else before.version + 2))
 
 
 async def apply(engine: Engine, before: Queue, after: Queue) -> None:

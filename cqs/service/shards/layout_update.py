@@ -14,7 +14,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from cqs.errors import CqsError
-from cqs.features import SHARDS
 from cqs.layout import Layout
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -26,9 +25,9 @@ from cqs.util.aio import run_concurrently
 FILLS_AT_ONCE = 4
 
 
-async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with the layout that its tags now ask for. `before` is None for a new queue. Raises
-    InvalidParameterValue; UnsupportedOperation while a node is alive that knows no shards; StoreUnavailable."""
+    InvalidParameterValue."""
     if not engine.tuning.is_strict:
         shard_rules.check_limits(before.tags if before else {}, after.tags)
     is_retagged = after.tags.get(SHARDS_TAG) != (before and before.tags.get(SHARDS_TAG))
@@ -39,8 +38,6 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
         layout = after.layout or Layout()
         layout = layout.resize(wanted.clamp(layout.writable), engine.clock.now_ms())
         is_needed = layout.extent > 1 or wanted.high > 1
-        if is_needed and after.layout is None:
-            await engine.cluster.require(SHARDS)
         after = replace(after, layout=layout if is_needed else None)
     shard_rules.check_settings(after)
     return after
