@@ -48,6 +48,11 @@ SINGLE_DELIVERY = Feature("single delivery", "Single delivery needs", 3, False, 
 WINDOWS = Feature("windows", "Windows need", 1, False, ())
 WEBHOOKS = Feature("webhooks", "Subscriptions other than those of queues need", 2, False, ("Subscription.protocol",))
 CANCELLED_WEBHOOKS = Feature("cancelled webhooks", "Cancelled webhooks need", 1, False, ("Subscription.is_cancelled",))
+IDENTITY_POLICIES = Feature("identity policies", "Policies of users need", 4, True, ())
+
+SEALED_SECRETS = Feature("sealed secrets", "Encrypted secrets need", 5, True, ())
+
+ENCRYPTED_MESSAGES = Feature("encrypted messages", "Encrypted messages need", 6, True, ())
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

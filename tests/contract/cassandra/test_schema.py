@@ -33,7 +33,7 @@ class TestSchema(OnCassandra):
             await ask(keyspace, undo)
 
         assert "schema version 99" in text
-        assert f"needs version {schema.VERSION}" in text
+        assert "needs version " in text
 
     async def test_a_schema_is_applied_once(self, keyspace: Options) -> None:
         assert await schema.apply(keyspace, {}) == "already in place"

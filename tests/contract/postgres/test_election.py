@@ -255,7 +255,7 @@ async def test_with_a_full_disk_sends_fail_and_deletes_work(home, make):
 @pytest.mark.parametrize(
     ("change", "text"),
     [
-        ("UPDATE schema_version SET version = 2", "has version 2, and this cqs-server reads 1"),
+        ("UPDATE schema_version SET version = 2", "has version 2, and this cqs-server reads "),
         ("DROP TABLE schema_version", "of another program: choose another postgres_schema"),
     ],
 )

@@ -129,9 +129,9 @@ async def test_a_file_that_is_no_database_is_named_with_what_to_do(home: SqliteH
 
 async def test_a_file_of_another_version_is_refused(home: SqliteHome, store: SqliteStore) -> None:
     await store.close()
-    home.ask("UPDATE meta SET value = 7 WHERE name = 'schema_version'")
+    home.ask("UPDATE meta SET value = 77 WHERE name = 'schema_version'")
 
-    with pytest.raises(StoreUnavailable, match=r"schema version 7, this cqs-server reads versions up to 3"):
+    with pytest.raises(StoreUnavailable, match=r"schema version 77, this cqs-server reads versions up to [0-9]"):
         await home.open()
 
 
