@@ -11,6 +11,7 @@ from aiohttp import web
 from cqs.auth.accounts import Accounts
 from cqs.cache.interface import ServerReport
 from cqs.changes.log import ChangeLog
+from cqs.features import SEALED_SECRETS
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
@@ -115,11 +116,15 @@ def make_console(
     """`secret` is the cluster's, so that every node can read every cookie. `recent_events` must be one of the engine's
     event listeners; otherwise it receives no events."""
     resources = resources or Resources()
+
+    def has_older_peer() -> bool:
+        return any(SEALED_SECRETS.name not in node.features for node in engine.cluster.membership.others)
+
     return Console(
         engine=engine,
         accounts=accounts,
         about=about,
-        sessions=Sessions(secret, engine.clock),
+        sessions=Sessions(secret, engine.clock, engine.sealer.master, has_older_peer),
         throttle=Throttle(engine.clock),
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),

@@ -50,7 +50,13 @@ WEBHOOKS = Feature("webhooks", "Subscriptions other than those of queues need", 
 CANCELLED_WEBHOOKS = Feature("cancelled webhooks", "Cancelled webhooks need", 1, False, ("Subscription.is_cancelled",))
 IDENTITY_POLICIES = Feature("identity policies", "Policies of users need", 4, True, ())
 
-SEALED_SECRETS = Feature("sealed secrets", "Encrypted secrets need", 5, True, ())
+SEALED_SECRETS = Feature(
+    "sealed secrets",
+    "Encrypted secrets need",
+    5,
+    True,
+    ("Identities.sealing_keys", "SealingKeys.wrapped", "Subscription.sealed_password"),
+)
 
 ENCRYPTED_MESSAGES = Feature("encrypted messages", "Encrypted messages need", 6, True, ())
 

@@ -135,6 +135,13 @@ class Declarations(msgspec.Struct, frozen=True):
     keys: dict[str, KeyDeclaration] = {}
 
 
+class SealingKeys(msgspec.Struct, frozen=True):
+    """The keys of the server's own secrets (`cqs.auth.sealer`)."""
+
+    wrapped: tuple[bytes, ...] = ()
+    """Each is encrypted with a master key."""
+
+
 class Identities(msgspec.Struct, frozen=True, kw_only=True):
     """All accounts, users and keys, as of one moment."""
 
@@ -143,6 +150,7 @@ class Identities(msgspec.Struct, frozen=True, kw_only=True):
     accounts: tuple[Account, ...] = ()
     users: tuple[User, ...] = ()
     keys: tuple[AccessKey, ...] = ()
+    sealing_keys: SealingKeys = SealingKeys()
     declarations: Declarations = Declarations()
 
 

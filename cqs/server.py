@@ -35,7 +35,7 @@ from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.journal.journal import Journal
-from cqs.metrics.declarations import CACHE_TROUBLE, STORE_LOST, STORE_TROUBLE
+from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.node.oldest import OldestRecorder
 from cqs.runtime import (
@@ -67,6 +67,7 @@ from cqs.service.moves import runner as move_runner
 from cqs.service.shards import autoscaler
 from cqs.service.shards import drain as shard_drain
 from cqs.service.topics import kept
+from cqs.service.topics.secrets import SecretsCheck
 from cqs.service.webhooks import assignment
 from cqs.service.webhooks.sender import Outlet
 from cqs.store.backend import Backend
@@ -228,6 +229,7 @@ class _Server:
     journal: Journal | None
     reloader: declared_users.Reloader
     admission: Admission
+    secrets: SecretsCheck
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
@@ -236,6 +238,7 @@ class _Server:
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
+        own.append(keep_running(SystemClock(), self.secrets.run))
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
         return [*build_loops(self.engine), *own]
@@ -379,7 +382,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         auth = await load_identities(config, backend, SystemClock())
         lately = mounts.build_console_listeners(config, clock)
         engine = await wiring.engine_of(
-            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts
+            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.sealer
         )
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
@@ -389,6 +392,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
+        if certificate is not None:
+            engine.metrics.watch(CERTIFICATE_EXPIRY, lambda: certificate.expires_s)
         if pair is not None:
             pair.gateway.follow(engine)
         refused = pair.refused if pair else []
@@ -398,6 +403,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""
+        secrets = SecretsCheck(engine, is_shared=backend.is_shared)
+        readiness.sources["sealed secrets"] = lambda: secrets.trouble
         readiness.sources["users file"] = lambda: reloader.trouble
         readiness.sources["access keys"] = lambda: auth.credentials.trouble if config.security.auth != Mode.OPEN else ""
         if pair is not None:
@@ -425,6 +432,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             journal,
             reloader,
             admission,
+            secrets,
         )
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)

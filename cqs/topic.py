@@ -52,6 +52,8 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     protocol: str = SQS
     password: str = ""
     """As it stood in the URL. Like `token`, it is never logged."""
+    sealed_password: bytes = b""
+    """In place of `password`; see `cqs.service.webhooks.passwords`."""
     token: str = ""
     """Confirms a webhook."""
     is_pending: bool = False
@@ -74,9 +76,9 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         """Of the queues that it names."""
         return [arn for arn in (self.endpoint if self.is_queue else "", self.dead_letter_arn) if arn]
 
-    def reveal_endpoint(self) -> str:
-        """With its password."""
-        return self.endpoint.replace(f":{MASK}@", f":{self.password}@", 1) if self.password else self.endpoint
+    def reveal_endpoint(self, password: str | None) -> str:
+        """With its password, if that is known."""
+        return self.endpoint.replace(f":{MASK}@", f":{password}@", 1) if password else self.endpoint
 
     @property
     def is_raw(self) -> bool:

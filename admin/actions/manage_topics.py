@@ -14,7 +14,7 @@ from cqs.service import permissions
 from cqs.service.descriptions import name_subscription
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
-from cqs.service.webhooks import confirmation, urls
+from cqs.service.webhooks import confirmation, passwords, urls
 from cqs.topic import SQS, Subscription, Topic, TopicName, is_masked
 from cqs.util.json_syntax import find_mistake
 
@@ -87,8 +87,9 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     _authorize_queues(context, topic, "Subscribe", new)
     names = filter(None, map(name_of_arn, new.queue_arns)) if form.is_on("is_allowing") else ()
     allowing = [context.queue_named(name, "SetQueueAttributes") for name in names]
-    existing = subscriptions.find_same(topic, new)
-    if existing is not None and not (existing.is_cancelled or allowing):
+    await engine.sealer.refresh()
+    existing = subscriptions.find_same(engine.sealer, topic, new)
+    if existing and not (existing.is_cancelled or allowing or passwords.get(engine.sealer, existing) is None):
         raise BadInput(f"This {_name_kind(new)} is subscribed already.")
     stored = await subscriptions.subscribe(engine, topic, new)
     for queue in allowing:

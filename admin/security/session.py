@@ -1,5 +1,5 @@
 """Sessions: an encrypted cookie that any node of a cluster can read, because its key is derived from the cluster's
-secret.
+secret and its master key. So reading the store is not enough to forge one.
 
     login            a new session ID, so that a cookie planted before the login is worthless
     each request     idle too long, too old, user changed, logged out ──► not logged in
@@ -19,6 +19,7 @@ import hashlib
 import hmac
 import secrets
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Callable
 from typing import TypeVar
 
 import msgspec
@@ -74,10 +75,19 @@ class Flash(msgspec.Struct, frozen=True):
 class Sessions:
     """Creates and reads sessions. Belongs to one event loop."""
 
-    def __init__(self, secret: bytes, clock: Clock) -> None:
-        self._clock = clock
-        self._sealer = Cipher([_derived(secret, b"cookies")])
+    def __init__(
+        self, secret: bytes, clock: Clock, master: Cipher | None = None, has_older_peer: Callable[[], bool] = bool
+    ) -> None:
+        """Without `master` the key depends on `secret` alone, as it does while an older node may get the cookie."""
+        self._clock, self._has_older_peer = clock, has_older_peer
+        public = _derived(secret, b"cookies")
+        private = master.derive(b"cookies " + public) if master else []
+        self._own, self._compatible = Cipher(private or [public]), Cipher([public, *private])
         self._csrf_key = _derived(secret, b"csrf")
+
+    @property
+    def _sealer(self) -> Cipher:
+        return self._compatible if self._has_older_peer() else self._own
 
     def begin(self, user: User | None = None) -> Session:
         """A new session, of the user or not logged in yet."""

@@ -19,6 +19,7 @@ import msgspec
 from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
+from cqs.auth.sealer import rewrap
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
@@ -314,6 +315,7 @@ class Accounts:
         for key in outdated:
             await self._change_key(key.key_id, self._reencrypted, "resealed")
         await self._reencrypt_declarations()
+        await rewrap(self._store, self.cipher)
         return len(outdated)
 
     async def _reencrypt_declarations(self) -> None:

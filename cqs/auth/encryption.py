@@ -44,6 +44,7 @@ class Cipher:
             raise ConfigError(f"master_key: expected one or more keys of {KEY_BYTES} bytes")
         self._ciphers = {_key_id(key): AESGCM(key) for key in master_keys}
         self._current = _key_id(master_keys[0])
+        self._keys = tuple(master_keys)
 
     def encrypt(self, plain: bytes, owner: str) -> bytes:
         """The plaintext, encrypted and bound to `owner`; different every time."""
@@ -62,6 +63,10 @@ class Cipher:
             return aes.decrypt(head[1 + _ID_BYTES :], record[_HEAD_BYTES:], _associated_data(head, owner))
         except (InvalidTag, ValueError):
             raise DecryptionFailed(f"The encrypted secret of {owner} is damaged or belongs to another key.") from None
+
+    def derive(self, purpose: bytes) -> list[bytes]:
+        """A key for this purpose from each master key, in their order."""
+        return [hashlib.blake2b(b"key for " + purpose, key=key, digest_size=KEY_BYTES).digest() for key in self._keys]
 
     def is_current(self, record: bytes) -> bool:
         """Whether it was encrypted with the first master key."""

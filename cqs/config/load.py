@@ -199,9 +199,14 @@ def _given(value: object, origin: str, name: str, is_file: bool) -> Given:
     if not is_file:
         return Given(value, origin)
     try:
-        return Given(read_text(values.with_home(str(value))).rstrip("\r\n"), f"{origin}={value}")
+        text = read_text(values.with_home(str(value))).rstrip("\r\n")
     except (OSError, ValueError, UnreadableText) as error:
         raise ConfigError(f"{name}: file {value} ({origin}) can't be read: {error}") from error
+    if name == "metrics_token" and not text.strip():
+        raise ConfigError(
+            f"{name}: file {value} ({origin}) is empty, which would let everybody in; write a token into it"
+        )
+    return Given(text, f"{origin}={value}")
 
 
 def _is_table(value: object) -> bool:

@@ -368,8 +368,8 @@ class Security:
         "",
         values.text("keys", pattern=_MASTER_KEYS, expects="32 bytes in base64, or several such separated by commas",
                     is_secret=True),
-        "Encrypts the secrets of access keys. With several, the first encrypts and any decrypts. Empty: generated in "
-        "data_dir. Servers that share a store need the same.",
+        "Encrypts access keys and the server's other secrets. With several, the first encrypts and any decrypts. "
+        "Empty: generated in data_dir. Servers that share a store need the same.",
     )  # fmt: skip
     users_file: str = setting(
         "",
@@ -430,7 +430,14 @@ class Monitoring:
     """Monitoring"""
 
     is_metrics: bool = setting(
-        True, values.switch(), "Serve /metrics and /jmx, without authentication, to anyone who reaches the port."
+        True, values.switch(), "Serve /metrics and /jmx; without metrics_token, to anyone who reaches the port."
+    )
+    metrics_token: str = setting(
+        "",
+        values.text(
+            "token", pattern=r"[A-Za-z0-9._~+/=-]*", expects="letters, digits and . _ ~ + / = -", is_secret=True
+        ),
+        "Bearer token that /metrics and /jmx require. Empty: none.",
     )
     is_console: bool = setting(
         True,

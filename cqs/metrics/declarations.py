@@ -211,6 +211,11 @@ BACKUP_AGE = _declare(
     "Age of the last complete copy made by cqs backup; infinite if there is none (only with SQLite).",
     scope=Scope.SHARED,
 )
+CERTIFICATE_EXPIRY = _declare(
+    "cqs_certificate_expiry_timestamp_seconds",
+    Kind.GAUGE,
+    "When the TLS certificate that new connections get expires, in Unix time (only with tls_cert).",
+)
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,

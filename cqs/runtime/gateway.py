@@ -27,7 +27,6 @@ from cqs.api.forwarding.pages import build_forwarding_app
 from cqs.api.forwarding.peers import Peers
 from cqs.api.forwarding.relay import Dispatch, Passed, Relay
 from cqs.api.http.certificate_page import MOUNTS as CERTIFICATE_MOUNTS
-from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.api.http.responses import SERVER
 from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
@@ -39,6 +38,7 @@ from cqs.metrics.declarations import (
     ACTIVE,
     CALLS_FORWARDED,
     CALLS_HELD,
+    CERTIFICATE_EXPIRY,
     STANDBYS,
     STORE_TROUBLE,
     SYNCHRONOUS_REPLICA,
@@ -69,7 +69,8 @@ class Gateway:
     def __init__(self, config: Config, backend: Backend, election: Election, certificate: Certificate | None) -> None:
         self._config, self._backend, self._election, self._certificate = config, backend, election, certificate
         self._hold_s, self._limits = config.pairing.hold_timeout_ms / 1_000, wiring.build_http_limits(config)
-        self.peers = Peers(election, SystemClock(), certificate is not None, self._limits.idle_s_max)
+        master = identities.build_configured_cipher(config)
+        self.peers = Peers(election, SystemClock(), certificate is not None, self._limits.idle_s_max, master)
         self._relay = Relay(self.peers, SystemClock(), self._find_local, self._hold_s, self._limits)
         self._dispatcher: Dispatcher | None = None
         """That of the term, while it takes new calls."""
@@ -84,6 +85,8 @@ class Gateway:
         self.follow(engine)
         engine.metrics.build = msgspec.structs.replace(engine.metrics.build, store=self._backend.name)
         engine.metrics.is_leader = lambda: False
+        if certificate is not None:
+            engine.metrics.watch(CERTIFICATE_EXPIRY, lambda: certificate.expires_s)
         credentials = identities.build_empty_credentials(clock)
         site = Site(
             wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
@@ -104,7 +107,7 @@ class Gateway:
 
     def _build_mounts(self, engine: Engine) -> dict[str, web.Application]:
         config = self._config
-        own = build_metrics_apps(engine, wiring.build_origins(config)) if config.monitoring.is_metrics else {}
+        own = mounts.build_metrics_mounts(engine, config)
         limits = replace(self._limits, body_bytes_max=max(self._limits.body_bytes_max, mounts.FORM_BYTES_MAX))
         prefixes = filter(None, (mounts.console_url(config, ""), *CERTIFICATE_MOUNTS))
         relay = self._relay if self.peer_key else None

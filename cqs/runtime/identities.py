@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import structlog
@@ -20,7 +20,8 @@ from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
 from cqs.auth.passwords import Passwords
-from cqs.clock import Clock
+from cqs.auth.sealer import NOT_DECRYPTED, Sealer, is_locked
+from cqs.clock import Clock, SystemClock
 from cqs.config import Config
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import ConfigError
@@ -40,6 +41,7 @@ class AuthServices:
 
     accounts: Accounts
     credentials: Credentials
+    sealer: Sealer = field(default_factory=Sealer)
 
 
 async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
@@ -51,7 +53,20 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     await services.credentials.refresh()
     if problem:
         _log.warning("access_keys_undecryptable", reason=problem)
-    return services
+    is_common = bool(config.security.master_key) or not backend.is_shared  # Or each server has made up its own.
+    master = services.accounts.cipher if backend.is_durable and is_common else None
+    return replace(services, sealer=Sealer(identities, master, backend.require))
+
+
+def build_configured_cipher(config: Config) -> Cipher | None:
+    """None unless the setting master_key is given."""
+    return Cipher(_master_keys(config)) if config.security.master_key else None
+
+
+def find_sealing_problem(config: Config, identities: Identities) -> str:
+    """Why a server can't read its own secrets, "" = it can. Creates no master key."""
+    is_locked_out = is_locked(identities.sealing_keys, copy_accounts(config, identities, SystemClock()).cipher)
+    return f"{NOT_DECRYPTED}; those webhooks will wait until they are subscribed again" if is_locked_out else ""
 
 
 def check_master_key(config: Config, stored: Identities) -> str:

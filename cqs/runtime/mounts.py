@@ -98,6 +98,11 @@ def build_banner(engine: Engine, config: Config, location: str, port: int) -> Ba
     )
 
 
+def build_metrics_mounts(engine: Engine, config: Config) -> dict[str, web.Application]:
+    wanted = config.monitoring
+    return build_metrics_apps(engine, wiring.build_origins(config), wanted.metrics_token) if wanted.is_metrics else {}
+
+
 async def build_mounts(
     engine: Engine,
     store: Store,
@@ -110,8 +115,7 @@ async def build_mounts(
 ) -> Mounts:
     """The applications that the settings enable; `troubles`: what the server does without, as sentences. Raises
     StoreUnavailable."""
-    origins = wiring.build_origins(config)
-    mounts = build_metrics_apps(engine, origins) if config.monitoring.is_metrics else {}
+    mounts = build_metrics_mounts(engine, config)
     mounts |= build_certificate_apps(engine.signing_keys, engine.tuning.certificate_base_url)
     if lately:
         console = make_console(

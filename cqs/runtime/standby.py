@@ -16,6 +16,7 @@ import msgspec
 import structlog
 
 from cqs import __version__, features
+from cqs.api.forwarding.handshake import seal_key
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
@@ -60,7 +61,7 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
         version=__version__,
         features=features.NAMES,
         addresses=tuple(dict.fromkeys(filter(None, (config.clustering.node_url, *addresses)))) if peer_key else (),
-        peer_key=peer_key,
+        peer_key=seal_key(peer_key, identities.build_configured_cipher(config)),
         key_sample=identities.make_sample(config),
         settings=_list_settings(loaded),
     )

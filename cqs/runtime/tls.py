@@ -13,9 +13,11 @@ from __future__ import annotations
 import base64
 import contextlib
 import hashlib
+import math
 import re
 import ssl
 import time
+from datetime import UTC
 from pathlib import Path
 
 from cqs.config.settings import Listening
@@ -33,8 +35,7 @@ class Certificate:
         """Raises ConfigError if the files are unusable."""
         self._cert = cert
         self._key = key
-        self._present, self.fingerprint = self._read(), _hash_first(cert)
-        """SHA-256 of the certificate that new connections get."""
+        self._load()
         self.context = self._read()
         """For the listener."""
         self.context.sni_callback = self._choose
@@ -44,10 +45,18 @@ class Certificate:
     def reload(self) -> None:
         """Uses the files' current content for new connections. Raises ConfigError, and changes nothing then."""
         try:
-            self._present, self.fingerprint, self.trouble = self._read(), _hash_first(self._cert), ""
+            self._load()
+            self.trouble = ""
         except ConfigError as error:
             self.trouble = f"The certificate was not reloaded, so the old one is in use: {error}"
             raise
+
+    def _load(self) -> None:
+        self._present, first = self._read(), _read_first(self._cert)
+        self.fingerprint = hashlib.sha256(first).digest() if first else b""
+        """SHA-256 of the certificate that new connections get."""
+        self.expires_s = _read_expiry_s(first)
+        """Its end, in Unix time."""
 
     def _choose(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         """Called at each handshake, whether or not the client names a host."""
@@ -61,13 +70,25 @@ class Certificate:
         return context
 
 
-def _hash_first(chain: Path) -> bytes:
+def _read_first(chain: Path) -> bytes:
     """Raises ConfigError."""
     try:
         found = _PEM.findall(chain.read_bytes())
     except OSError as error:
         raise ConfigError(f"tls_cert: file {chain} can't be read: {error.strerror}") from error
-    return hashlib.sha256(base64.b64decode(found[0])).digest() if found else b""
+    return base64.b64decode(found[0]) if found else b""
+
+
+def _read_expiry_s(der: bytes) -> float:
+    """NaN for a certificate that only OpenSSL's more lenient parser reads."""
+    from cryptography import x509
+
+    try:
+        parsed = x509.load_der_x509_certificate(der)
+    except (ValueError, x509.InvalidVersion):
+        return math.nan
+    end = getattr(parsed, "not_valid_after_utc", None) or parsed.not_valid_after  # The first since version 42.
+    return end.replace(tzinfo=UTC).timestamp()
 
 
 def load_certificate(listening: Listening) -> Certificate | None:

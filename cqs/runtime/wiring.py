@@ -25,6 +25,7 @@ from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
+from cqs.auth.sealer import Sealer
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.changes.log import FOLDER, ChangeLog
@@ -188,6 +189,7 @@ async def engine_of(
     tracing: Tracing | None = None,
     fellows: WorkerRpc | None = None,
     accounts: Accounts | None = None,
+    sealer: Sealer | None = None,
 ) -> Engine:
     """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
     journal. With `tracing`, calls to both are also spans."""
@@ -218,6 +220,7 @@ async def engine_of(
         workers=fellows or SingleWorker(),
         change_log=ChangeLog(folder, clock, table=backend.find_changes()),
         accounts=accounts,
+        sealer=sealer or Sealer(),
         tuning=tuning,
     )
 

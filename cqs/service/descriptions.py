@@ -72,7 +72,7 @@ def _compare_subscriptions(before: Subscription | None, after: Subscription | No
             yield "confirmed"
         if before.is_cancelled != after.is_cancelled:
             yield "unsubscribed by its URL" if after.is_cancelled else "subscribed again"
-        if before.password != after.password:
+        if (before.password, before.sealed_password) != (after.password, after.sealed_password):
             yield "new password"
     yield from compare(before.attributes if before else {}, after.attributes if after else {})
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from cqs.identity import AccessKey, Account, Declarations, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
 
-Record = Account | User | AccessKey | Declarations
+Record = Account | User | AccessKey | Declarations | SealingKeys
 
 
 class IdentityStore(Protocol):
@@ -54,6 +54,8 @@ def locate(record: Record) -> tuple[str, str, str]:
             return "user", record.name, record.account
         case AccessKey():
             return "key", record.key_id, record.user
+        case SealingKeys():
+            return "sealing keys", "server", ""
     return "declarations", "users_file", ""
 
 
@@ -82,6 +84,7 @@ class MemoryIdentities:
         self._accounts = {account.account_id: account for account in initial.accounts}
         self._users = {user.name: user for user in initial.users}
         self._keys = {key.key_id: key for key in initial.keys}
+        self._sealing_keys = initial.sealing_keys
         self._declarations = initial.declarations
 
     async def identities_version(self) -> int:
@@ -93,6 +96,7 @@ class MemoryIdentities:
             accounts=tuple(sorted(self._accounts.values(), key=lambda account: account.account_id)),
             users=tuple(sorted(self._users.values(), key=lambda user: user.name)),
             keys=tuple(sorted(self._keys.values(), key=lambda key: key.key_id)),
+            sealing_keys=self._sealing_keys,
             declarations=self._declarations,
         )
 
@@ -128,6 +132,8 @@ class MemoryIdentities:
                     self._users[record.name] = record
                 case AccessKey():
                     self._keys[record.key_id] = record
+                case SealingKeys():
+                    self._sealing_keys = record
                 case Declarations():
                     self._declarations = record
         self._version += 1

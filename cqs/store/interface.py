@@ -274,6 +274,9 @@ class TopicCatalog(Protocol):
         """The cluster's key for signing notifications: the first that was ever offered. "" only reads it, and is
         returned if there is none."""
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        """False if it is not `old`. Neither is ""."""
+
 
 class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     """What a backup was found to hold. `damaged` counts the messages and queues that can't be read."""

@@ -308,6 +308,12 @@ class MemoryStore:
         self._signing_key = self._signing_key or offered
         return self._signing_key
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        self._check_open()
+        if is_old := self._signing_key == old:
+            self._signing_key = new
+        return is_old
+
     def _check_open(self) -> None:
         if not self._is_open:
             raise StoreUnavailable(CLOSED)

@@ -145,6 +145,16 @@ groups:
           summary: "{{ $labels.instance }} has no backup of the last day"
           description: "If its disk is lost, so is everything since the last backup."
           runbook: docs/guides/alerts.md#cqsbackupold
+      - alert: CqsCertificateExpires
+        expr: >-
+          min by (instance) (cqs_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} has less than 14 days left"
+          description: "Once it has expired, clients refuse to connect."
+          runbook: docs/guides/alerts.md#cqscertificateexpires
       - alert: CqsCacheErrors
         expr: >-
           sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0 or on (instance) max by (instance) (cqs_cache_servers_in_trouble) > 0

@@ -9,6 +9,7 @@ import pytest
 
 from cqs.admin.security.session import AGE_MS_MAX, IDLE_MS_MAX, TOUCH_MS, Flash, Sessions
 from cqs.auth.accounts import ENDED_SESSIONS_MAX
+from cqs.auth.encryption import Cipher
 from cqs.changes.log import ChangeQuery
 from cqs.identity import Role, User
 from cqs.testing.clock import ManualClock
@@ -366,3 +367,15 @@ async def test_a_login_does_not_lead_to_a_login(desk: Desk, goal: str) -> None:
     seen = await desk.post("/login", {"user": "alice", "password": PASSWORD, "next": goal}, follow=False)
 
     assert seen.headers["Location"] == "/ADMIN/"
+
+
+def test_the_secret_of_the_store_makes_a_cookie_only_while_an_older_node_needs_that() -> None:
+    clock, older = ManualClock(), [True]
+    public, ours = Sessions(b"a" * 32, clock), Sessions(b"a" * 32, clock, Cipher([b"m" * 32]), lambda: bool(older))
+    session = ours.begin()
+    assert ours.read(public.write(session)) == public.read(ours.write(session)) == session
+
+    older.clear()
+
+    assert (ours.read(public.write(session)), public.read(ours.write(session))) == (None, None)
+    assert ours.read(ours.write(session)) == session

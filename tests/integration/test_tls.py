@@ -14,11 +14,13 @@ import socket
 import ssl
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from cqs.config import load
 from cqs.errors import ConfigError
 from cqs.runtime.tls import Certificate
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
@@ -243,3 +245,32 @@ def test_messages_return_if_their_client_leaves_in_the_middle_of_the_answer(fold
 
         assert len(again["Messages"]) == 10
         assert "Traceback" not in served.stop()[1]
+
+
+def test_a_scraper_with_the_token_learns_when_the_presented_certificate_ends(tmp_path: Path) -> None:
+    def scrape(token: str) -> tuple[int, list[float]]:
+        connection = http.client.HTTPConnection("127.0.0.1")
+        with connected(int(server.endpoint.rpartition(":")[2])) as connection.sock:
+            connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {token}"})
+            response = connection.getresponse()
+            lines = response.read().decode().splitlines()
+        return response.status, [float(one.split()[1]) for one in lines if one.startswith("cqs_certificate_expiry")]
+
+    make_certificate(tmp_path)
+    (tmp_path / "token").write_text("sesame\n")
+    flags = "--in-memory", *tls_flags(tmp_path), "--metrics-token-file", str(tmp_path / "token")
+    with serving(*flags) as server:
+        assert scrape("wrong") == (401, [])
+        _, (end_s,) = scrape("sesame")
+        assert round((end_s - time.time()) / 86_400) == 1
+
+        make_certificate(tmp_path, days=90)
+        server.process.send_signal(signal.SIGHUP)
+        until(lambda: round((scrape("sesame")[1][0] - end_s) / 86_400) == 89)
+
+
+def test_an_empty_file_does_not_turn_the_token_off(tmp_path: Path) -> None:
+    (tmp_path / "token").write_text("\n")
+
+    with pytest.raises(ConfigError, match="is empty"):
+        load(flags={}, environ={"CQS_METRICS_TOKEN_FILE": str(tmp_path / "token")})

@@ -218,6 +218,7 @@ async def test_every_declared_metric_is_told_and_no_other() -> None:
         node.bench.engine.metrics.watch(d.CONNECTIONS, lambda: 0)
         node.bench.engine.metrics.watch(d.STORE_SIZE, lambda: 0)
         node.bench.engine.metrics.watch(d.BACKUP_AGE, lambda: 0)
+        node.bench.engine.metrics.watch(d.CERTIFICATE_EXPIRY, lambda: 0)
         node.bench.engine.metrics.watch(d.DISK_SIZE, lambda: 0)
         node.bench.engine.metrics.watch(d.DISK_FREE, lambda: 0)
         doors = (d.REQUEST_BYTES, d.CROWDED_OUT, d.UNREAD_BYTES, d.CUT_OFF, d.CALLS_WAITING, d.CALLS_SHED)
@@ -260,3 +261,14 @@ async def test_refusals_name_no_versions() -> None:
         answer = await node.door.exchange(b"POST /metrics HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
 
     assert (answer.status, answer.headers["server"]) == (405, "cqs")
+
+
+@pytest.mark.parametrize("path", [b"/metrics", b"/jmx"])
+async def test_with_a_token_only_its_bearer_may_read_them(path: bytes) -> None:
+    world = await make_world()
+    given = (b"", b"Bearer", b"Bearer toke", b"Bearer \xff", b"Basic token", b"Bearer token", b"bearer  token")
+    async with world.listening(mounts=build_metrics_apps(world.bench.engine, Origins(), "token")) as door:
+        request = b"GET %s HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: %s\r\n\r\n"
+        statuses = [(await door.exchange(request % (path, one))).status for one in given]
+
+    assert statuses == [401] * 5 + [200] * 2

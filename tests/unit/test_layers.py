@@ -97,6 +97,7 @@ _KEY_MATERIAL = {
     "cqs.store.postgres",
     "cqs.api.forwarding.handshake",
     "cqs.auth.encryption",
+    "cqs.auth.sealer",
     "cqs.auth.accounts",
     "admin.security.session",
 }

@@ -6,9 +6,9 @@
                    ◄──────────────────────────────────────── nonce, whether it serves, proof
     purpose, the client's address, its TLS, proof ─────────► from now on, HTTP
 
-A proof is an HMAC by the active server's key, which only those know who can read the database. It covers both nonces,
-so it can't be replayed, and the TLS certificate that its side sees, so nobody can be in between (as in RFC 5929). The
-certificate therefore needs no name or authority that the standby knows.
+A proof is an HMAC by the active server's key, which it announces in the database, encrypted if it was given a master
+key. It covers both nonces, so it can't be replayed, and the TLS certificate that its side sees, so nobody can be in
+between (as in RFC 5929). The certificate therefore needs no name or authority that the standby knows.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import hmac
 import secrets
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from enum import StrEnum
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
@@ -26,6 +27,7 @@ from urllib.parse import urlsplit
 from cqs.api.http.connection import FULL, IS_FORWARDED
 from cqs.api.http.connections import Connections
 from cqs.api.http.tls import TlsTransport
+from cqs.auth.encryption import Cipher, DecryptionFailed
 
 PREFACE = b"CQS-PEER/1 "
 HANDSHAKE_S_MAX = 2.0
@@ -54,6 +56,18 @@ class Opened(NamedTuple):
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
     is_serving: bool
+
+
+def seal_key(key: bytes, master: Cipher | None) -> bytes:
+    """As it is announced."""
+    return master.encrypt(key, "peer key") if master and key else key
+
+
+def open_key(announced: bytes, master: Cipher | None) -> bytes:
+    """Unchanged if it is in the clear; also if it can't be decrypted, so that the handshake fails."""
+    with suppress(DecryptionFailed):
+        return master.decrypt(announced, "peer key") if master else announced
+    return announced
 
 
 async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Opened:

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 import asyncio
 
-from cqs.api.forwarding.handshake import Purpose
+from msgspec.structs import replace
+
+from cqs.api.forwarding.handshake import Purpose, open_key
 from cqs.api.forwarding.link import Link
+from cqs.auth.encryption import Cipher
 from cqs.clock import Clock
 from cqs.store.election import Election
 from cqs.store.interface import PairServer
@@ -27,9 +30,11 @@ TROUBLE_S = 10.0
 class Peers:
     """Belongs to one event loop."""
 
-    def __init__(self, election: Election, clock: Clock, is_secure: bool, keep_alive_s: float) -> None:
+    def __init__(
+        self, election: Election, clock: Clock, is_secure: bool, keep_alive_s: float, master: Cipher | None = None
+    ) -> None:
         self._election, self._is_secure, self._idle_s_max = election, is_secure, min(IDLE_S_MAX, keep_alive_s / 2)
-        self._clock = clock
+        self._clock, self._master = clock, master
         self._links: dict[bytes | str, Link] = {}
         self._probes: dict[Link, asyncio.Task[None]] = {}
         self._is_wanted = asyncio.Event()
@@ -85,7 +90,7 @@ class Peers:
 
     def follow_election(self) -> None:
         """Calls that a hung server has not answered are given up once it has been replaced."""
-        listed = {_identify(one): one for one in self._election.servers if not one.is_me}
+        listed = {_identify(one): self._open(one) for one in self._election.servers if not one.is_me}
         for key, server in listed.items():
             if key not in self._links:
                 self._links[key] = Link(server, self._clock, self._is_secure, self._idle_s_max)
@@ -96,6 +101,9 @@ class Peers:
         for key in self._links.keys() - listed.keys():
             if self._links[key].problem:  # After an outage of the database, a live server is missing for a moment.
                 self._forget(key)
+
+    def _open(self, server: PairServer) -> PairServer:
+        return replace(server, peer_key=open_key(server.peer_key, self._master)) if self._master else server
 
     def _forget(self, key: bytes | str) -> None:
         link = self._links.pop(key)

@@ -9,6 +9,7 @@ counts summed.
 from __future__ import annotations
 
 import asyncio
+import hmac
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 
@@ -35,12 +36,13 @@ _METRICS, _SHARE = "metrics", "share"
 _decode = msgspec.msgpack.decode
 
 
-def build_metrics_apps(engine: Engine, origins: Origins) -> dict[str, web.Application]:
-    """Applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these either."""
+def build_metrics_apps(engine: Engine, origins: Origins, token: str = "") -> dict[str, web.Application]:
+    """Applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these either.
+    With `token`, a request needs it as its bearer token."""
     pages = _Pages(engine)
     mounts: dict[str, web.Application] = {}
     for path, handler in (("/metrics", pages.metrics), ("/jmx", pages.jmx)):
-        mounts[path] = web.Application(middlewares=[_check_origins(origins)])
+        mounts[path] = web.Application(middlewares=[_check_origins(origins), *([_check_token(token)] if token else [])])
         mounts[path].router.add_get(path, handler)
     return mounts
 
@@ -126,6 +128,22 @@ def _check_origins(origins: Origins) -> Middleware:
             origins.check(head, request.method.encode())
         except OriginRefused as rejected:
             raise web.HTTPForbidden(text=str(rejected), headers={hdrs.SERVER: SERVER}) from rejected
+        return await handler(request)
+
+    return check
+
+
+def _check_token(token: str) -> Middleware:
+    @web.middleware
+    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
+        scheme, _, given = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
+        if scheme.lower() != "bearer" or not hmac.compare_digest(
+            given.strip().encode(errors="replace"), token.encode()
+        ):
+            raise web.HTTPUnauthorized(
+                text="Send the setting metrics_token in the header `Authorization: Bearer TOKEN`.\n",
+                headers={hdrs.WWW_AUTHENTICATE: "Bearer", hdrs.SERVER: SERVER},
+            )
         return await handler(request)
 
     return check

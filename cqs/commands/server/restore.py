@@ -12,7 +12,7 @@ from cqs.commands.server.backup import check_damage, describe
 from cqs.config.data_dir import MASTER_KEY_FILE
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_backend
-from cqs.runtime.identities import find_key_problem
+from cqs.runtime.identities import find_key_problem, find_sealing_problem
 from cqs.store.interface import BackupContents
 
 
@@ -42,6 +42,8 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
     backend = build_backend(config, SystemClock())
     contents, kept = backend.open_backups().restore(file, check, may_replace=replace)
     click.echo(f"restored {describe(contents)} to {backend.location}")
+    if problem := find_sealing_problem(config, contents.identities):
+        click.echo(f"cqs: {problem}", err=True)
     if contents.is_unsealed:
         click.echo(f"cqs: {file} has no checksum, so only its structure and its messages were verified", err=True)
     if keys := [key.key_id for key in contents.identities.keys if key.is_enabled]:

@@ -1,6 +1,8 @@
 """The RSA key that signs notifications, and its self-signed certificate.
 
 It is created at its first use and kept in the store, so any node serves the certificate for any message, however old.
+The store has the private key, sealed if it can be, and then its certificate. A node that can't decrypt it appends
+another such entry, so that publishing goes on and earlier signatures can still be checked.
 
 With `signing_cert_base_url` the server stands in for SNS's host, for validators that accept no other. These also demand
 SNS's path, and the name that its certificate has in their region. So that path serves a second certificate of the key.
@@ -9,18 +11,24 @@ SNS's path, and the name that its certificate has in their region. So that path 
 from __future__ import annotations
 
 import asyncio
-from base64 import b64encode
+import re
+import ssl
+from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from hashlib import sha256
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+import structlog
+
+from cqs.auth.sealer import Sealer
+from cqs.errors import StoreUnavailable
 from cqs.store.interface import TopicCatalog
 from cqs.topic import Topic
 
 if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, RSAPublicKey
 
 PATH = "/_aws/sns"
 """Below it the server has the certificate."""
@@ -29,6 +37,10 @@ _COMMON_NAME = "sns.amazonaws.com"
 KEY_BITS = 2_048
 _SIGNED = ("Message", "MessageId", "Subject", "SubscribeURL", "Timestamp", "Token", "TopicArn", "Type")
 _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
+_ENTRY = re.compile(rf"(?P<private>.+?)(?P<certificate>{_CERTIFICATE}.+?-----END CERTIFICATE-----\n)", re.DOTALL)
+_SEALED, _OWNER = "sealed ", "signing key"
+TRIES_MAX = 10
+_log = structlog.get_logger("cqs.topics")
 
 
 class SigningKey:
@@ -36,7 +48,6 @@ class SigningKey:
 
     def __init__(self, pem: str) -> None:
         """`pem`: the private key, then the certificate."""
-        from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
@@ -45,15 +56,21 @@ class SigningKey:
         self._key, self._padding = key, padding.PKCS1v15()
         self._hashes = {"1": hashes.SHA1(), "2": hashes.SHA256()}
         self.certificate = pem[pem.index(_CERTIFICATE) :]
-        fingerprint = x509.load_pem_x509_certificate(self.certificate.encode()).fingerprint(hashes.SHA256())
-        self.file_name = FILE_NAME.format(fingerprint.hex()[:32])
-        self._stand_ins: dict[str, str] = {}
+        self.file_name = _name_file(self.certificate)
+        self._stand_ins: dict[tuple[str, str], str] = {}
 
-    def certify_as(self, base_url: str) -> str:
-        """A certificate with the names that SNS's may have at this URL. It is the same on every node."""
-        if base_url not in self._stand_ins:
-            self._stand_ins[base_url] = _certify(self._key, _list_names(urlsplit(base_url).hostname or ""))
-        return self._stand_ins[base_url]
+    def certify_as(self, base_url: str, other: str = "") -> str:
+        """A certificate with the names that SNS's may have at this URL. It is the same on every node. `other`: the
+        certificate of another key, which is then the one certified."""
+        from cryptography import x509
+        from cryptography.hazmat.primitives.asymmetric import rsa
+
+        if (base_url, other) not in self._stand_ins:
+            public = x509.load_pem_x509_certificate((other or self.certificate).encode()).public_key()
+            assert isinstance(public, rsa.RSAPublicKey)
+            names = _list_names(urlsplit(base_url).hostname or "")
+            self._stand_ins[base_url, other] = _certify(self._key, public, names)
+        return self._stand_ins[base_url, other]
 
     async def sign(self, texts: Sequence[str], version: str) -> list[str]:
         """Their signatures in base64, computed off the event loop. `version` is a topic's SignatureVersion."""
@@ -68,15 +85,15 @@ class SigningKey:
 class SigningKeys:
     """Loads the key once. Methods raise StoreUnavailable, OutcomeUnknown. Belongs to one event loop."""
 
-    def __init__(self, store: TopicCatalog) -> None:
-        self._store = store
+    def __init__(self, store: TopicCatalog, sealer: Sealer) -> None:
+        self._store, self._sealer = store, sealer
         self._key: SigningKey | None = None
         self._lock = asyncio.Lock()
 
     async def find(self) -> SigningKey | None:
-        """None if no node has needed it yet."""
-        if self._key is None and (pem := await self._store.keep_signing_key("")):
-            self._key = await asyncio.to_thread(SigningKey, pem)
+        """None if no node has needed it yet, or it can't be decrypted."""
+        if self._key is None:
+            await self._load(await self._store.keep_signing_key(""))
         return self._key
 
     async def sign(
@@ -94,11 +111,60 @@ class SigningKeys:
 
     async def find_or_create(self) -> SigningKey:
         async with self._lock:
-            key = await self.find()
-            if key is None:
-                pem = await self._store.keep_signing_key(await asyncio.to_thread(_generate))
-                key = self._key = await asyncio.to_thread(SigningKey, pem)
-            return key
+            created = ""
+            for _ in range(TRIES_MAX):
+                if self._key is not None:
+                    return self._key
+                stored = await self._store.keep_signing_key("")
+                if await self._load(stored):
+                    continue
+                created = created or await self._seal(await asyncio.to_thread(_generate))
+                if not stored:
+                    await self._load(await self._store.keep_signing_key(created))
+                elif await self._store.replace_signing_key(stored, stored + created):
+                    _log.warning("signing_key_replaced", reason="the master key does not decrypt the stored one")
+                    await self._load(created)
+        raise StoreUnavailable("The key that signs notifications is being changed by other nodes. Try again.")
+
+    async def find_certificate(self, file_name: str, stand_in_url: str | None = None) -> str | None:
+        """Of any key that has signed. With `stand_in_url`, as `SigningKey.certify_as`."""
+        key = await self.find()
+        if key is not None and key.file_name == file_name:
+            return key.certificate if stand_in_url is None else key.certify_as(stand_in_url)
+        for entry in _ENTRY.finditer(await self._store.keep_signing_key("")):
+            if _name_file(certificate := entry["certificate"]) == file_name:
+                if stand_in_url is None:
+                    return certificate
+                return (await self.find_or_create()).certify_as(stand_in_url, certificate)
+        return None
+
+    async def seal_stored(self) -> bool:
+        """Seals the stored keys that are in the clear. Returns whether that is done, or there is no master key."""
+        stored = await self._store.keep_signing_key("") if self._sealer.master else ""
+        sealed = "".join([await self._seal(entry[0]) for entry in _ENTRY.finditer(stored)])
+        is_stored = sealed in (stored, "") or await self._store.replace_signing_key(stored, sealed)
+        return is_stored and "PRIVATE KEY" not in sealed
+
+    async def _load(self, stored: str) -> bool:
+        """Takes the first key that can be read, if any."""
+        for entry in _ENTRY.finditer(stored):
+            private, certificate = entry["private"], entry["certificate"]
+            if private.startswith(_SEALED):
+                private = await self._sealer.unseal(b64decode(private.removeprefix(_SEALED)), _OWNER) or ""
+            if private:
+                self._key = await asyncio.to_thread(SigningKey, private + certificate)
+                return True
+        return False
+
+    async def _seal(self, entry: str) -> str:
+        """Unchanged if it is sealed, or can't be."""
+        private, mark, rest = entry.partition(_CERTIFICATE)
+        sealed = b"" if private.startswith(_SEALED) else await self._sealer.seal(private, _OWNER)
+        return f"{_SEALED}{b64encode(sealed).decode()}\n{mark}{rest}" if sealed else entry
+
+
+def _name_file(certificate: str) -> str:
+    return FILE_NAME.format(sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()[:32])
 
 
 def _list_names(host: str) -> list[str]:
@@ -115,23 +181,24 @@ def _generate() -> str:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     key = rsa.generate_private_key(65_537, KEY_BITS)
-    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode() + _certify(key, [_COMMON_NAME])
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    return private + _certify(key, key.public_key(), [_COMMON_NAME])
 
 
-def _certify(key: RSAPrivateKey, names: Sequence[str]) -> str:
-    """Self-signed, and determined by its arguments."""
+def _certify(key: RSAPrivateKey, public: RSAPublicKey, names: Sequence[str]) -> str:
+    """Signed by `key`, and determined by its arguments."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.serialization import Encoding
 
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, _COMMON_NAME)])
-    serial = sha256(f"{key.public_key().public_numbers().n} {names}".encode()).digest()[:16]
+    serial = sha256(f"{public.public_numbers().n} {names}".encode()).digest()[:16]
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
-        .public_key(key.public_key())
+        .public_key(public)
         .serial_number(int.from_bytes(serial))
         .not_valid_before(datetime(2020, 1, 1, tzinfo=UTC))
         .not_valid_after(datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC))  # RFC 5280: it does not expire.

@@ -10,13 +10,14 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
+from cqs.auth.sealer import Sealer
 from cqs.errors import InvalidParameter, NotFound, SubscriptionLimitExceeded
 from cqs.features import WEBHOOKS
 from cqs.identity import Caller
 from cqs.queue import name_of_arn
 from cqs.service.engine import Engine
 from cqs.service.topics import rules, topics
-from cqs.service.webhooks import backlog, urls
+from cqs.service.webhooks import backlog, passwords, urls
 from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
 
 _NOT_SERVED = ("sms", "application", "lambda", "firehose")
@@ -62,13 +63,17 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
     node is alive that knows only queues."""
     if not new.is_queue:
         await engine.cluster.require(WEBHOOKS)
+        new = await passwords.seal(engine.sealer, new)
 
     def change(current: Topic) -> Topic:
-        existing = find_same(current, new)
+        existing = find_same(engine.sealer, current, new)
         if existing is None:
             if len(current.subscriptions) >= rules.get_subscriptions_max(current):
                 raise SubscriptionLimitExceeded(rules.get_subscriptions_max(current))
             return current.with_subscription(new)
+        if passwords.get(engine.sealer, existing) is None:
+            existing = passwords.copy(new, existing)
+            current = current.with_subscription(existing)
         if existing.is_cancelled:
             return current.with_subscription(replace(new, id=existing.id))
         if existing.is_pending and not existing.attributes:  # An export can't tell those of a pending one.
@@ -78,7 +83,7 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
         return current
 
     changed = await topics.edit(engine, topic, change)
-    return changed.find_subscription(new.id) or find_same(changed, new) or new
+    return changed.find_subscription(new.id) or find_same(engine.sealer, changed, new) or new
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
@@ -99,14 +104,15 @@ async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> Non
     backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
 
 
-def find_same(topic: Topic, wanted: Subscription) -> Subscription | None:
-    """The subscription of that endpoint. Each account has its own for a URL or an address."""
+def find_same(sealer: Sealer, topic: Topic, wanted: Subscription) -> Subscription | None:
+    """The subscription of that endpoint. Each account has its own for a URL or an address. One whose password
+    can't be decrypted matches any password, which is how that is given anew."""
     if wanted.is_queue:
         return find_by_queue(topic, wanted.endpoint)
-    key = wanted.owner, wanted.protocol, wanted.endpoint, wanted.password
-    return next(
-        (one for one in topic.subscriptions if (one.owner, one.protocol, one.endpoint, one.password) == key), None
-    )
+    key = wanted.owner, wanted.protocol, wanted.endpoint
+    alike = (one for one in topic.subscriptions if (one.owner, one.protocol, one.endpoint) == key)
+    by_password = {passwords.get(sealer, one): one for one in alike}
+    return by_password.get(passwords.get(sealer, wanted)) or by_password.get(None)
 
 
 def find_by_queue(topic: Topic, queue_arn: str) -> Subscription | None:

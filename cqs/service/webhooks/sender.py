@@ -37,7 +37,7 @@ from cqs.service.topics import kept
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
-from cqs.service.webhooks import backlog, confirmation, policy, urls
+from cqs.service.webhooks import backlog, confirmation, passwords, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
 from cqs.topic import WEBHOOK_ACCOUNT, Copy, CopyOutcome, Notification, Subscription
 from cqs.util.fair_semaphore import FairSemaphore, Permit
@@ -82,6 +82,8 @@ class Outlet:
 class _Target(NamedTuple):
     compiled: CompiledTopic
     subscription: Subscription
+    password: str | None
+    """None = the master key does not decrypt it."""
 
 
 class _Letter(NamedTuple):
@@ -228,10 +230,13 @@ class Sender:
         return await receive.receive(self._engine, queue, request, lambda: not self._is_stopped, keep_end)
 
     async def _find_or_release(self, queue: Queue, deliveries: Sequence[Delivery]) -> _Target | None:
-        """Reads the subscription after the receive, so that an Unsubscribe that was answered before it counts."""
+        """Reads the subscription after the receive, so that an Unsubscribe that was answered before it counts.
+        Without its password the messages wait, and use up no attempts, until they are too old."""
         target = None
         try:
             target = await self._find_target()
+            if target and target.password is None and not any(self._is_too_old(one.message) for one in deliveries):
+                target, self._failure = None, passwords.LOCKED
         finally:
             if target is None:
                 await receive.release(self._engine, queue, deliveries)
@@ -241,7 +246,12 @@ class Sender:
         key, subscription_id = backlog.read_owner(self._queue)
         compiled = await self._engine.topics.find(key)
         subscription = compiled.topic.find_subscription(subscription_id) if compiled else None
-        return _Target(compiled, subscription) if compiled and subscription else None
+        if not (compiled and subscription):
+            return None
+        return _Target(compiled, subscription, await passwords.read(self._engine.sealer, subscription))
+
+    def _is_too_old(self, message: Message) -> bool:
+        return self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000
 
     async def _clean_up(self, queue: Queue) -> None:
         """Deletes the queue of an ended subscription only if it is empty: another data centre may have replicated the
@@ -294,14 +304,16 @@ class Sender:
         message, heading = letter.message, letter.heading
         if not may_call(self._outlet.mode, topic, subscription):
             return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
-        if self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000:
+        if self._is_too_old(message):
             return _Failure(
                 f"The message waited for more than {AGE_DAYS_MAX} days without being delivered to the receiver.",
                 may_pass=False,
             )
         if subscription.is_cancelled and heading.form is not Form.CONFIRMATION:
             return _Failure("The receiver has unsubscribed.", may_pass=False)
-        url, headers = urls.split_login(subscription)
+        if target.password is None:
+            return _Failure(passwords.LOCKED, may_pass=True)
+        url, headers = urls.split_login(subscription, target.password)
         kind = confirmation.read_type(letter.body) if heading.form is Form.CONFIRMATION else "Notification"
         is_first = kind == confirmation.SUBSCRIBED
         headers |= {

@@ -31,11 +31,11 @@ def split_password(protocol: str, url: str) -> tuple[str, str]:
     return f"{found['scheme']}{found['user']}:{MASK}@{found['rest']}", found["password"]
 
 
-def split_login(subscription: Subscription) -> tuple[str, dict[str, str]]:
+def split_login(subscription: Subscription, password: str = "") -> tuple[str, dict[str, str]]:
     """Its URL without user and password, and the header that has these."""
     found = _URL.fullmatch(subscription.endpoint)
     assert found is not None
-    login = b64encode(unquote_to_bytes(f"{found['user']}:{subscription.password}")).decode()
+    login = b64encode(unquote_to_bytes(f"{found['user']}:{password}")).decode()
     return found["scheme"] + found["rest"], {} if found["user"] is None else {"Authorization": f"Basic {login}"}
 
 

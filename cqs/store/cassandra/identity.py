@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.identity import AccessKey, Account, Declarations, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
@@ -35,6 +35,7 @@ class CassandraIdentities:
         self._accounts = Definitions(Account)
         self._users = Definitions(User)
         self._keys = Definitions(AccessKey)
+        self._sealing_keys = Definitions(SealingKeys)
         self._declarations = Definitions(Declarations)
 
     async def identities_version(self) -> int:
@@ -45,6 +46,7 @@ class CassandraIdentities:
         for _ in range(ATTEMPTS_MAX):
             version = await self.identities_version()
             accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
+            sealing_keys = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
             declarations = self._declarations.all(_named(await self._read_all("declarations")))
             if version == await self.identities_version():
                 return Identities(
@@ -52,6 +54,7 @@ class CassandraIdentities:
                     accounts=tuple(self._accounts.all(_named(accounts))),
                     users=tuple(self._users.all(_named(users))),
                     keys=tuple(self._keys.all(_named(keys))),
+                    sealing_keys=sealing_keys[0] if sealing_keys else SealingKeys(),
                     declarations=declarations[0] if declarations else Declarations(),
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
@@ -81,7 +84,7 @@ class CassandraIdentities:
 
         async def is_done() -> bool:
             now = await self.identities()
-            return records[-1] in (now.declarations, *now.accounts, *now.users, *now.keys)
+            return records[-1] in (now.declarations, now.sealing_keys, *now.accounts, *now.users, *now.keys)
 
         return await self._change(plan, is_done)
 

@@ -246,6 +246,7 @@ DROP_TOPIC = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = '' I
 SAVE_SUBSCRIPTION = _decide("INSERT INTO topics (account, name, subscription, definition) VALUES (?, ?, ?, ?)")
 DROP_SUBSCRIPTION = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = ?")
 DROP_SUBSCRIPTIONS = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription > ? AND subscription < ?")
+REPLACE_KEPT_META = _decide("UPDATE meta SET value = ? WHERE name = ? IF value = ?")
 KEEP_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS")
 
 MESSAGES = frozenset([INSERT_MESSAGE, DELETE_MESSAGE, DROP_MESSAGES])
@@ -259,7 +260,17 @@ VITAL = frozenset(
 EVEN_IN_SILENCE = frozenset([READ_NOW, BEAT, PROBE])
 """They find out whether Cassandra answers."""
 CATALOGUE = frozenset(
-    [CREATE_QUEUE, SAVE_QUEUE, REPLACE_QUEUE, DROP_QUEUE, SETTLE_QUEUE, SAVE_TOPIC, DROP_TOPIC, KEEP_META]
+    [
+        CREATE_QUEUE,
+        SAVE_QUEUE,
+        REPLACE_QUEUE,
+        DROP_QUEUE,
+        SETTLE_QUEUE,
+        SAVE_TOPIC,
+        DROP_TOPIC,
+        KEEP_META,
+        REPLACE_KEPT_META,
+    ]
 )
 """These decide what a name refers to; all data centres may have to take part in the decision."""
 

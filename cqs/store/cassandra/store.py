@@ -319,6 +319,10 @@ class CassandraStore:
         self._check_open()
         return await self._topics.keep_signing_key(offered)
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        self._check_open()
+        return await self._topics.replace_signing_key(old, new)
+
     async def swept(self) -> None:
         """Returns when no background work is left."""
         await self._sweeping.rest()

@@ -111,6 +111,9 @@ class Topics:
         decision = await self._session.decide([Write(cql.KEEP_META, (_SIGNING_KEY, offered))])
         return offered if decision.is_applied else str(decision.found[0]["value"])
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        return (await self._session.decide([Write(cql.REPLACE_KEPT_META, (new, _SIGNING_KEY, old))])).is_applied
+
     async def _prepare(self) -> None:
         if self._is_prepared:
             return

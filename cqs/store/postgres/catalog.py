@@ -136,6 +136,9 @@ class PostgresCatalog:
             await self._records.replace(None, Record("meta", "signing key", offered))
         return await self._records.read("meta", "signing key") or ""
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        return await self._records.replace(old, Record("meta", "signing key", new))
+
 
 def _sort_tasks(tasks: Sequence[MoveTask]) -> list[MoveTask]:
     return sorted(tasks, key=lambda task: (task.started_ms, task.handle), reverse=True)

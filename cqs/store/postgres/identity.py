@@ -11,7 +11,7 @@ from functools import partial
 
 import msgspec
 
-from cqs.identity import AccessKey, Account, Declarations, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
 from cqs.store import identity
 from cqs.store.definitions import Definitions
 from cqs.store.identity import MemoryIdentities, locate
@@ -20,6 +20,7 @@ from cqs.store.postgres.records import Record, Records
 
 _VERSION = "identities", "version"
 _accounts, _users, _keys = Definitions(Account), Definitions(User), Definitions(AccessKey)
+_sealing_keys = Definitions(SealingKeys)
 _declarations = Definitions(Declarations)
 
 
@@ -36,7 +37,7 @@ class PostgresIdentities:
         return int(await self._records.read(*_VERSION) or 0)
 
     async def identities(self) -> Identities:
-        found = await self._records.list_rows("identities", "account", "user", "key", "declarations")
+        found = await self._records.list_rows("identities", "account", "user", "key", "declarations", "sealing keys")
 
         def select(wanted: str) -> list[tuple[str, str]]:
             return [(key, text) for kind, key, _, text in found if kind == wanted]
@@ -46,6 +47,7 @@ class PostgresIdentities:
             accounts=tuple(_accounts.all(select("account"))),
             users=tuple(_users.all(select("user"))),
             keys=tuple(_keys.all(select("key"))),
+            sealing_keys=next(iter(_sealing_keys.all(select("sealing keys"))), SealingKeys()),
             declarations=next(iter(_declarations.all(select("declarations"))), Declarations()),
         )
 

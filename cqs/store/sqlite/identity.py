@@ -17,7 +17,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.errors import StoreUnavailable
-from cqs.identity import AccessKey, Account, Declarations, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
 from cqs.store.identity import Record, is_user_of, locate, may_replace
@@ -37,6 +37,7 @@ _encode = msgspec.json.Encoder().encode
 _accounts = Definitions(Account)
 _users = Definitions(User)
 _keys = Definitions(AccessKey)
+_sealing_keys = Definitions(SealingKeys)
 _declarations = Definitions(Declarations)
 
 
@@ -141,12 +142,14 @@ def _identities(db: sqlite3.Connection) -> Identities:
         version = _version(db)
     finally:
         db.execute("ROLLBACK")
+    sealing_keys = _sealing_keys.all([(name, text) for kind, name, text in rows if kind == "sealing keys"])
     declarations = _declarations.all([(name, text) for kind, name, text in rows if kind == "declarations"])
     return Identities(
         version=version,
         accounts=tuple(_accounts.all([(name, text) for kind, name, text in rows if kind == "account"])),
         users=tuple(_users.all([(name, text) for kind, name, text in rows if kind == "user"])),
         keys=tuple(_keys.all([(name, text) for kind, name, text in rows if kind == "key"])),
+        sealing_keys=sealing_keys[0] if sealing_keys else SealingKeys(),
         declarations=declarations[0] if declarations else Declarations(),
     )
 

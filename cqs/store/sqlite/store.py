@@ -308,6 +308,9 @@ class SqliteStore:
         run = self.executors.write if offered else self.executors.read
         return await run(partial(topics.keep_signing_key, offered))
 
+    async def replace_signing_key(self, old: str, new: str) -> bool:
+        return await self.executors.write(partial(topics.replace_signing_key, old, new))
+
     async def swept(self) -> None:
         """Returns when no background work is left."""
         if self._maintenance is not None:

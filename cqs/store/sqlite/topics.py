@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 from cqs.store import topic_rows
@@ -59,7 +60,8 @@ def _update(
     if read_version(key, connection) != version:
         return False
     own = key.account, key.name
-    connection.executemany("INSERT OR REPLACE INTO topics VALUES (?, ?, ?, ?, ?)", [(*own, *row) for row in rows])
+    with _erasing(connection):
+        connection.executemany("INSERT OR REPLACE INTO topics VALUES (?, ?, ?, ?, ?)", [(*own, *row) for row in rows])
     connection.executemany(f"DELETE FROM topics {_OF_TOPIC} AND subscription = ?", [(*own, id_) for id_ in deleted])
     return True
 
@@ -69,3 +71,19 @@ def keep_signing_key(offered: str, connection: sqlite3.Connection) -> str:
         connection.execute("INSERT OR IGNORE INTO meta VALUES ('signing_key', ?)", (offered,))
     row = connection.execute("SELECT value FROM meta WHERE name = 'signing_key'").fetchone()
     return str(row[0]) if row else ""
+
+
+def replace_signing_key(old: str, new: str, connection: sqlite3.Connection) -> bool:
+    with _erasing(connection):
+        update = "UPDATE meta SET value = ? WHERE name = 'signing_key' AND value = ?"
+        return connection.execute(update, (new, old)).rowcount == 1
+
+
+@contextmanager
+def _erasing(connection: sqlite3.Connection) -> Iterator[None]:
+    """What is replaced may be a secret in the clear, which would stay in the file's free space."""
+    connection.execute("PRAGMA secure_delete=ON")
+    try:
+        yield
+    finally:
+        connection.execute("PRAGMA secure_delete=OFF")

@@ -119,6 +119,12 @@ class TopicContract:
         clock.advance_ms(1)
         assert (await publish(crashed, topic, make, "d")).is_new
 
+    async def test_the_signing_key_is_replaced_only_as_it_was_read(self, home, store):
+        await store.keep_signing_key("first")
+
+        assert [await store.replace_signing_key("first", new) for new in ("second", "third")] == [True, False]
+        assert await (await home.crash(store)).keep_signing_key("") == "second"
+
     async def test_a_repeated_publish_waits_for_the_first_and_takes_over_if_that_fails(self, store, topic, make):
         window, wishes = topic.as_queue(), [make.wanted("confirmed"), make.wanted("released")]
         confirmed, released = await store.claim(window, wishes, WINDOW_MS)

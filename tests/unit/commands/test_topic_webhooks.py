@@ -122,7 +122,7 @@ async def test_export_to_a_file_is_subscribed_again_once(shell, tmp_path):
     assert PASSWORD not in exported.output + first.output
     copy = await read_topic(other)
     webhook, address = sorted(copy.subscriptions, key=lambda one: one.endpoint)
-    assert (webhook.reveal_endpoint(), webhook.is_raw, webhook.is_pending, address.endpoint) == (
+    assert (webhook.reveal_endpoint(webhook.password), webhook.is_raw, webhook.is_pending, address.endpoint) == (
         URL,
         True,
         True,

@@ -115,6 +115,13 @@ CASES = {
         },
         {30: [], 70: ['instance="failed"', 'instance="never"'], 85: []},
     ),
+    "CqsCertificateExpires": Case(
+        {
+            'cqs_certificate_expiry_timestamp_seconds{instance="valid"}': "2000000x90",
+            'cqs_certificate_expiry_timestamp_seconds{instance="renewed"}': "1000000x80 9000000x10",
+        },
+        {30: [], 70: ['instance="renewed"'], 85: []},
+    ),
     "CqsDiskSpaceLow": Case(
         {'cqs_disk_free_bytes{instance="a"}': "20e9-1e9x18 20e9", 'cqs_disk_size_bytes{instance="a"}': "100e9x19"},
         {10: [], 18: ['instance="a"'], 19: []},

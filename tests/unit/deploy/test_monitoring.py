@@ -106,6 +106,7 @@ def test_dashboard_shows_nearly_everything() -> None:
         "cqs_leader",
         "cqs_build_info",
         "cqs_backup_age_seconds",
+        "cqs_certificate_expiry_timestamp_seconds",
     }
 
 

@@ -13,7 +13,7 @@ from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
 from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
-from cqs.service.webhooks import confirmation, policy
+from cqs.service.webhooks import confirmation, passwords, policy
 from cqs.shapes import topics as shapes
 from cqs.topic import Subscription, Topic
 
@@ -82,6 +82,7 @@ async def get_subscription_attributes(
     """A webhook's password is only for those who could have set it."""
     (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
     is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
+    password = await passwords.read(context.engine.sealer, subscription) if is_owner else None
     attributes = {
         "RawMessageDelivery": "false",
         "FilterPolicyScope": "MessageAttributes",
@@ -92,7 +93,7 @@ async def get_subscription_attributes(
         "Owner": subscription.owner,
         "SubscriptionPrincipal": subscription.principal,
         "Protocol": subscription.protocol,
-        "Endpoint": subscription.reveal_endpoint() if is_owner else subscription.endpoint,
+        "Endpoint": subscription.reveal_endpoint(password),
         "PendingConfirmation": str(subscription.is_pending).lower(),
         "ConfirmationWasAuthenticated": str(subscription.is_authenticated).lower(),
     }

@@ -1,0 +1,71 @@
+"""Seals the secrets of topics that were stored in the clear, and finds those that the master key does not decrypt."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+
+import structlog
+
+from cqs.errors import CqsError, UnsupportedOperation
+from cqs.features import SEALED_SECRETS
+from cqs.service.engine import Engine
+from cqs.service.webhooks import passwords
+from cqs.topic import Subscription, Topic
+
+SOON_S, LATER_S = 15, 600
+GRACE_S = 600
+"""The first sealing locks out an older server, which may only be restarting. So it waits until none was seen for this
+long."""
+_log = structlog.get_logger("cqs.topics")
+
+
+class SecretsCheck:
+    """Each node runs one. Belongs to one event loop."""
+
+    def __init__(self, engine: Engine, *, is_shared: bool) -> None:
+        self._engine, self._grace_s = engine, GRACE_S if is_shared else 0
+        self._older_seen_s = engine.clock.monotonic_s()
+        self.trouble = ""
+        """As a sentence; "" = none."""
+
+    async def run(self) -> None:
+        """Runs for ever, since an older server may come and go."""
+        while True:
+            is_done = False
+            try:
+                is_done = await self.check()
+            except CqsError as error:
+                _log.warning("secrets_not_sealed", reason=str(error))
+            await self._engine.clock.sleep(LATER_S if is_done else SOON_S)
+
+    async def check(self) -> bool:
+        """Returns whether nothing is left to wait for. Raises StoreUnavailable, OutcomeUnknown."""
+        engine, topics, locked = self._engine, [], []
+        if await engine.cluster.find_nodes_without(SEALED_SECRETS):
+            self._older_seen_s = engine.clock.monotonic_s()
+            return False
+        await engine.sealer.refresh()
+        if not engine.sealer.is_in_use and engine.clock.monotonic_s() - self._older_seen_s < self._grace_s:
+            return False
+        with suppress(UnsupportedOperation):
+            topics = await engine.store.list_topics()
+        is_done = True
+        for topic in topics:
+            for one in topic.subscriptions:
+                if one.password and engine.sealer.master:
+                    sealed = await passwords.seal(engine.sealer, one)
+                    if sealed.password:
+                        return False
+                    stored = await engine.topics.edit(topic.key, partial(_swap, one, sealed))
+                    is_done &= stored is None or stored.find_subscription(one.id) == sealed
+                elif one.sealed_password and await passwords.read(engine.sealer, one) is None:
+                    locked.append(topic.build_arn(one))
+        self.trouble = (
+            f"The copies for webhook {min(locked)} ({len(locked)} in all) wait. {passwords.LOCKED}" if locked else ""
+        )
+        return await engine.signing_keys.seal_stored() and is_done and not locked
+
+
+def _swap(old: Subscription, new: Subscription, topic: Topic | None) -> Topic | None:
+    return topic.with_subscription(new) if topic and topic.find_subscription(old.id) == old else topic

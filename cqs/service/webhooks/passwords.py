@@ -1,0 +1,38 @@
+"""The passwords of webhooks, which a stored subscription has sealed if it can. They are bound to its account and URL,
+so a record that is copied to another URL sends no password there. Coroutines raise as those of `Sealer`."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from cqs.auth.sealer import Sealer
+from cqs.topic import Subscription
+
+LOCKED = "The master key does not decrypt its password. Add the one that encrypted it, or subscribe the URL again."
+
+
+async def seal(sealer: Sealer, webhook: Subscription) -> Subscription:
+    """As it is to be stored."""
+    sealed = await sealer.seal(webhook.password, _name_owner(webhook)) if webhook.password else b""
+    return replace(webhook, password="", sealed_password=sealed) if sealed else webhook
+
+
+async def read(sealer: Sealer, webhook: Subscription) -> str | None:
+    """ "" if it has none; None if the master key does not decrypt it."""
+    sealed = webhook.sealed_password
+    return await sealer.unseal(sealed, _name_owner(webhook)) if sealed else webhook.password
+
+
+def get(sealer: Sealer, webhook: Subscription) -> str | None:
+    """As `read`, after `Sealer.refresh`, which sealing a password includes."""
+    sealed = webhook.sealed_password
+    return sealer.open(sealed, _name_owner(webhook)) if sealed else webhook.password
+
+
+def copy(source: Subscription, target: Subscription) -> Subscription:
+    """The target with the password of the source, which has the same account and URL."""
+    return replace(target, password=source.password, sealed_password=source.sealed_password)
+
+
+def _name_owner(webhook: Subscription) -> str:
+    return f"webhook {webhook.owner} {webhook.endpoint}"
