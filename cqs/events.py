@@ -104,7 +104,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """The message's address as text, which is its message id unless the message was moved; globally unique."""
     message_id: str = ""
     md5: str = ""
-    """MD5 of the body."""
+    """MD5 of the body; "" if the server encrypts messages."""
     bytes: int = 0
     tenant: str = ""
     """MessageGroupId; in a pool that is the zone, whose tenant is the part before the first slash."""

@@ -58,7 +58,11 @@ SEALED_SECRETS = Feature(
     ("Identities.sealing_keys", "SealingKeys.wrapped", "Subscription.sealed_password"),
 )
 
-ENCRYPTED_MESSAGES = Feature("encrypted messages", "Encrypted messages need", 6, True, ())
+ENCRYPTED_MESSAGES = Feature(
+    "encrypted messages", "Encrypted messages need", 6, True,
+    ("Identities.data_keys", "DataKey.key_id", "DataKey.sealed", "DataKey.created_ms",
+     "_Secret.body", "_Secret.attributes", "_Secret.trace_header", "_Secret.dedup_id"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

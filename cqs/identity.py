@@ -142,6 +142,14 @@ class SealingKeys(msgspec.Struct, frozen=True):
     """Each is encrypted with a master key."""
 
 
+class DataKey(msgspec.Struct, frozen=True, kw_only=True):
+    """Encrypts messages (`cqs.auth.data_keys`). `sealed` is the key, encrypted with the master key."""
+
+    key_id: str
+    sealed: bytes
+    created_ms: int
+
+
 class Identities(msgspec.Struct, frozen=True, kw_only=True):
     """All accounts, users and keys, as of one moment."""
 
@@ -152,6 +160,7 @@ class Identities(msgspec.Struct, frozen=True, kw_only=True):
     keys: tuple[AccessKey, ...] = ()
     sealing_keys: SealingKeys = SealingKeys()
     declarations: Declarations = Declarations()
+    data_keys: tuple[DataKey, ...] = ()
 
 
 class Circumstances(msgspec.Struct, frozen=True, kw_only=True):

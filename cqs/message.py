@@ -17,6 +17,9 @@ import msgspec
 
 from cqs import ids
 
+SEALED_BODY = "\x01"
+"""Stands for the body of an encrypted message (`cqs.coherence.sealing`)."""
+
 
 class Attribute(msgspec.Struct, frozen=True, gc=False):
     """One message attribute. `value` is the UTF-8 text or the bytes; the first word of the data type says which."""

@@ -55,6 +55,7 @@ from cqs.runtime.banner import Banner, announce
 from cqs.runtime.gateway import HAND_OVER_S, Gateway
 from cqs.runtime.identities import AuthServices, load_identities
 from cqs.runtime.readiness import Readiness
+from cqs.runtime.sealing import open_sealing
 from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
@@ -380,9 +381,10 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         await cache.start()
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, backend, SystemClock())
+        sealing = await open_sealing(config, backend, auth.accounts)
         lately = mounts.build_console_listeners(config, clock)
         engine = await wiring.engine_of(
-            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.sealer
+            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.sealer, sealing
         )
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):

@@ -17,6 +17,7 @@ from contextlib import suppress
 import msgspec
 
 from cqs.auth.credentials import Credentials
+from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
 from cqs.auth.sealer import rewrap
@@ -129,6 +130,7 @@ class Accounts:
         self.home = home
         self._store = store
         self.cipher = cipher
+        self.data_keys = DataKeys(store, cipher)
         self.passwords = passwords
         self.clock = clock
         self._credentials = credentials
@@ -316,6 +318,7 @@ class Accounts:
             await self._change_key(key.key_id, self._reencrypted, "resealed")
         await self._reencrypt_declarations()
         await rewrap(self._store, self.cipher)
+        await self.data_keys.rewrap()
         return len(outdated)
 
     async def _reencrypt_declarations(self) -> None:

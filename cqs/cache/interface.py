@@ -404,6 +404,8 @@ class QueueCache(Protocol):
         position `after`. A position ends with its message's address, in 16 bytes."""
 
 
+CONTENT_BYTES_MAX = 16_384
+"""Larger messages stay out of Redis, so that the number of messages also bounds a script's bytes."""
 REOFFERED_MAX = 2_000
 RESERVATION_MS = 300_000
 SAMPLED_ZONES_MAX = 16

@@ -68,6 +68,7 @@ class Coherence:
         rng: random.Random,
         addresses: Addresses,
         store: Store,
+        raw_store: Store,
         cache: QueueCache,
         cluster: Cluster,
         scans: StoreScans,
@@ -264,7 +265,7 @@ class Coherence:
             is_leases_on=is_leases_on,
         )
         self.originals = Originals(
-            store=store,
+            store=raw_store,  # A message that is stored again must keep its bytes, encrypted or not.
             cache=cache,
             cluster=cluster,
             scans=scans,

@@ -371,6 +371,12 @@ class Security:
         "Encrypts access keys and the server's other secrets. With several, the first encrypts and any decrypts. "
         "Empty: generated in data_dir. Servers that share a store need the same.",
     )  # fmt: skip
+    is_encrypt_messages: bool = setting(
+        False,
+        values.switch(),
+        "Encrypt the bodies and attributes of new messages in the store, its backups and Redis. If the master key is "
+        "lost, the messages are gone. Once it has been on, the store needs that key, and older versions refuse it.",
+    )
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),

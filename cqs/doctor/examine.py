@@ -8,7 +8,7 @@ from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.host_checks import check_host
-from cqs.doctor.queue_checks import check_queues
+from cqs.doctor.queue_checks import check_encryption, check_queues
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
 from cqs.errors import ConfigError, StoreUnavailable
@@ -37,6 +37,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     findings += await check_start(loaded, stored, clock)
     if stored is not None:
         findings += check_queues(stored.queues)
+        findings += check_encryption(loaded, stored.queues)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
         with suppress(ConfigError):  # `check_start` has reported it.
             findings += check_webhooks(stored, Mode(config.security.auth), build_webhook_hosts(config), clock.now_ms())

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from cqs.config import Config, Loaded
 from cqs.queue import Queue, name_of_arn
 from cqs.tag_names import describe_unknown_tags
-from cqs.util.finding import Finding, warning
+from cqs.util.finding import Finding, ok, warning
+
+NAMED_MAX = 10
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
@@ -18,3 +21,25 @@ def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
             yield warning(part, text, "create that queue, or change the RedrivePolicy")
         for text in describe_unknown_tags(queue.tags):
             yield warning(part, text, "remove it with `cqs set --untag`")
+
+
+def check_encryption(loaded: Loaded[Config], queues: Sequence[Queue]) -> Iterator[Finding]:
+    """SqsManagedSseEnabled is true by default, so it counts as a wish only where a declaration states it."""
+    if loaded.config.security.is_encrypt_messages:
+        yield ok("encryption", "new messages are encrypted at rest")
+        return
+    asking = {queue.name for queue in queues if queue.settings.kms_key_id} | {
+        one.name
+        for one in loaded.queues
+        if one.attributes.get("KmsMasterKeyId") or one.attributes.get("SqsManagedSseEnabled", "").lower() == "true"
+    }
+    if asking:
+        text = f"it is off, but these queues ask for it: {_join(asking)}"
+        yield warning("encryption", text, "set encrypt_messages, after reading docs/guides/security.md")
+    elif reporting := {queue.name for queue in queues if queue.settings.is_sse_managed}:
+        yield ok("encryption", f"it is off, also for the queues that report SqsManagedSseEnabled: {_join(reporting)}")
+
+
+def _join(names: set[str]) -> str:
+    rest = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(sorted(names)[:NAMED_MAX]) + rest

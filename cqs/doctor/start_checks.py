@@ -41,6 +41,7 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
         _refusal(lambda: wiring.build_journal(config, clock)),
     ]
     users = stored.identities if stored is not None else Identities(version=0)
+    found.append(_refusal(lambda: identities.check_data_keys(config, users)))
     found += [_access_keys(config, users), *await _check_users_file(config, users, clock)]
     if config.notifications.webhook_ca:
         found.append(_refusal(lambda: wiring.build_webhook_client(config)))

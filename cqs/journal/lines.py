@@ -109,7 +109,8 @@ class Encoded:
 class Numberer:
     """Assigns an incarnation's numbers. `number` is the last one assigned, and may be reset when a write failed."""
 
-    def __init__(self, node: str, incarnation: str, sample_every: int = 1) -> None:
+    def __init__(self, node: str, incarnation: str, sample_every: int = 1, has_digests: bool = True) -> None:
+        self._has_digests = has_digests
         self.node = node
         self.incarnation = incarnation
         self.sample_every = sample_every
@@ -127,6 +128,8 @@ class Numberer:
         lines = []
         for event in sorted(by_kind, key=lambda event: by_kind[event][-1]):
             _, members, raw = groups[event]
+            if not self._has_digests:
+                raw = raw | {"md5": b""}
             call_members = encode_members(of_calls(event, by_kind[event]))
             pieces = (f'{self._head}{event}"'.encode(), call_members, *of_raw(raw), members)
             lines.append(b",".join(filter(None, pieces)) + b"}")

@@ -19,6 +19,8 @@ class JournalOptions:
     file_age_ms: int = 600_000
     disk_bytes_max: int = 10_000_000_000
     buffer_bytes_max: int = 64_000_000
+    has_digests: bool = True
+    """Off for encrypted messages: a short body can be guessed from its digest."""
 
     def packed(self) -> str:
         """As text, for the recorder's command line."""

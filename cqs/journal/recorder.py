@@ -34,7 +34,9 @@ class Recorder:
     def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         self._rules = rules
         self._clock = clock
-        self._numberer = Numberer(files.node_name(rules.node), f"{rng.getrandbits(50):013x}", rules.sample_every)
+        self._numberer = Numberer(
+            files.node_name(rules.node), f"{rng.getrandbits(50):013x}", rules.sample_every, rules.has_digests
+        )
         self._writer = Writer(
             rules.folder, self._numberer, clock, file_bytes_max=rules.file_bytes_max, file_age_ms=rules.file_age_ms
         )

@@ -84,7 +84,7 @@ def _read_shards(text: str) -> tuple[int, int] | None:
 
 _HINT = threshold(HINT_MAX, "messages")
 _KEY_RULE = f"at most {KMS_KEY_MAX} characters, all of XML 1.0"
-_UNUSED = "It is reported to clients, and not applied."
+_UNUSED = "It is reported to clients. Only the setting `encrypt_messages` encrypts."
 # fmt: off
 ATTRIBUTES = {one.name: one for one in (
     QueueAttribute("VisibilityTimeout", "visibility_ms", duration(0, limits.VISIBILITY_S_MAX), Fits.ALL,

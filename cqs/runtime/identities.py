@@ -18,6 +18,7 @@ import structlog
 
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
+from cqs.auth.data_keys import are_readable
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
 from cqs.auth.passwords import Passwords
 from cqs.auth.sealer import NOT_DECRYPTED, Sealer, is_locked
@@ -48,7 +49,9 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     """Loads the identities of the open store. An access key that can't be decrypted stops a start, but no takeover.
     Raises ConfigError, StoreUnavailable."""
     identities = await backend.open_identities()
-    problem = (find_key_problem if backend.election else check_master_key)(config, await identities.identities())
+    stored = await identities.identities()
+    check_data_keys(config, stored)
+    problem = (find_key_problem if backend.election else check_master_key)(config, stored)
     services = _build_services(config, identities, clock)
     await services.credentials.refresh()
     if problem:
@@ -75,6 +78,27 @@ def check_master_key(config: Config, stored: Identities) -> str:
     if problem and config.security.auth != "open":
         raise ConfigError(problem)
     return problem
+
+
+def check_data_keys(config: Config, stored: Identities) -> None:
+    """Raises ConfigError if `find_data_key_problem` finds one."""
+    if problem := find_data_key_problem(config, stored):
+        raise ConfigError(problem)
+
+
+def find_data_key_problem(config: Config, stored: Identities) -> str:
+    """Why a server can't read the store's encrypted messages, or others those that it would write; "" = they can.
+    Creates nothing. Raises ConfigError if the master key can't be read."""
+    backend, is_given = find_backend(config), config.security.master_key
+    if backend.is_shared and not is_given and (stored.data_keys or config.security.is_encrypt_messages):
+        return f"master_key: not given; for encrypted messages, all servers on {backend.title} need the same one"
+    if not stored.data_keys:
+        return ""
+    if not is_given and not os.path.exists(path := _master_key_file(config)):
+        return f"master_key: {path} is missing, and the store's messages are encrypted with it; put it back"
+    if are_readable(stored, Cipher(_master_keys(config))):
+        return ""
+    return "master_key: it does not decrypt the store's messages; add the master key that encrypted them, after a comma"
 
 
 def make_sample(config: Config) -> bytes:

@@ -22,6 +22,7 @@ from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Identities, Mode
 from cqs.runtime import backends, declared_users, identities, wiring
+from cqs.runtime.sealing import require_encryption
 from cqs.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
 from cqs.store.election import Election, Fitness
@@ -51,6 +52,7 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
         await journal.close()
     await _rehearse_parts(config)
     stored = (await backend.read_catalog()).identities
+    identities.check_data_keys(config, stored)
     identities.check_master_key(config, stored)
     await _rehearse_users_file(config, stored)
     name, url = backends.describe_node(config)
@@ -69,6 +71,8 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
     for other in election.servers:
         identities.check_sample(config, other.key_sample, other.name)
         _check_settings(config, other)
+    if config.security.is_encrypt_messages and not stored.data_keys:
+        await require_encryption(backend)  # Now, so that no takeover is refused.
 
 
 async def wait_for_term(config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str]) -> None:
@@ -122,6 +126,7 @@ async def _rehearse(config: Config, backend: Backend) -> list[str]:
     await _rehearse_parts(config)
     await asyncio.to_thread(wiring.check_journal, config)
     stored = await backend.rehearse_term()
+    identities.check_data_keys(config, stored)
     troubles = [] if config.security.auth == Mode.OPEN else [identities.find_key_problem(config, stored)]
     try:
         await _rehearse_users_file(config, stored)
@@ -144,7 +149,12 @@ def _list_settings(loaded: Loaded[Config]) -> dict[str, str]:
     declared = [replace(one, origin="") for one in loaded.queues], [replace(one, origin="") for one in loaded.topics]
     digest = hashlib.sha256(msgspec.json.encode(declared, enc_hook=dict, order="sorted")).hexdigest()[:12]
     config = loaded.config
-    return {"auth": config.security.auth, "account": config.behaviour.account, "declared queues or topics": digest}
+    return {
+        "auth": config.security.auth,
+        "account": config.behaviour.account,
+        "declared queues or topics": digest,
+        "encrypt_messages": str(config.security.is_encrypt_messages).lower(),
+    }
 
 
 def _check_settings(config: Config, other: PairServer) -> None:

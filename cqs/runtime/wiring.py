@@ -35,6 +35,7 @@ from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
+from cqs.coherence.sealing import Sealing
 from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
 from cqs.config.settings import Backends, Unset
@@ -132,6 +133,7 @@ def _journal_options(config: Config) -> JournalOptions:
         file_bytes_max=wanted.journal_file_max,
         file_age_ms=wanted.journal_file_age_ms,
         disk_bytes_max=wanted.journal_max,
+        has_digests=not config.security.is_encrypt_messages,
     )
 
 
@@ -190,6 +192,7 @@ async def engine_of(
     fellows: WorkerRpc | None = None,
     accounts: Accounts | None = None,
     sealer: Sealer | None = None,
+    sealing: Sealing | None = None,
 ) -> Engine:
     """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
     journal. With `tracing`, calls to both are also spans."""
@@ -202,13 +205,18 @@ async def engine_of(
         cache, store = tracing.cache(cache), tracing.store(store)
         listeners = [*listeners, tracing.listener]
     cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config, backend)
+    contract: type = LocalStore if tuning.is_local else Store
+    raw_store = timed(store, contract, metrics.store)
+    if sealing is not None and servers.is_redis:
+        cache = sealing.wrap_cache(cache)
     folder = resolve_data_dir(config.storage) / FOLDER if backend.is_durable else None
     return Engine(
         clock=clock,
         rng=rng,
         addresses=Addresses(clock, rng),
         cache=cache if cluster.homes is None else HomeCache(cache, cluster.homes),
-        store=timed(store, LocalStore if tuning.is_local else Store, metrics.store),
+        store=raw_store if sealing is None else sealing.wrap_store(raw_store, contract),
+        raw_store=raw_store,
         wakeups=servers.wakeups,
         registry=registry,
         waiters=waiters,

@@ -95,6 +95,8 @@ class Engine:
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""
+    raw_store: Store | None = None
+    """The store below `cqs.coherence.sealing`; None = that is `store`."""
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)
@@ -109,6 +111,7 @@ class Engine:
             rng=self.rng,
             addresses=self.addresses,
             store=self.store,
+            raw_store=self.raw_store or self.store,
             cache=self.cache,
             cluster=self.cluster,
             scans=self.scans,

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
+from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 
-Record = Account | User | AccessKey | Declarations | SealingKeys
+Record = Account | User | AccessKey | Declarations | SealingKeys | DataKey
 
 
 class IdentityStore(Protocol):
@@ -56,6 +56,8 @@ def locate(record: Record) -> tuple[str, str, str]:
             return "key", record.key_id, record.user
         case SealingKeys():
             return "sealing keys", "server", ""
+        case DataKey():
+            return "data key", record.key_id, ""
     return "declarations", "users_file", ""
 
 
@@ -86,6 +88,7 @@ class MemoryIdentities:
         self._keys = {key.key_id: key for key in initial.keys}
         self._sealing_keys = initial.sealing_keys
         self._declarations = initial.declarations
+        self._data_keys = {key.key_id: key for key in initial.data_keys}
 
     async def identities_version(self) -> int:
         return self._version
@@ -98,6 +101,7 @@ class MemoryIdentities:
             keys=tuple(sorted(self._keys.values(), key=lambda key: key.key_id)),
             sealing_keys=self._sealing_keys,
             declarations=self._declarations,
+            data_keys=tuple(self._data_keys.values()),
         )
 
     async def save_account(self, account: Account) -> bool:
@@ -136,6 +140,8 @@ class MemoryIdentities:
                     self._sealing_keys = record
                 case Declarations():
                     self._declarations = record
+                case DataKey():
+                    self._data_keys[record.key_id] = record
         self._version += 1
         return True
 

@@ -211,7 +211,8 @@ def _summarize(rows: DataFrame, window: Window | None) -> DataFrame:
             f"coalesce(get(sends, 0).{name}, array_max(steps.{name}), {none}) AS {name}"
             for name, none in labels.items()
         ],
-        *[f"get(sends, 0).{name} AS {name}" for name in ("md5", "visible_ms", "message_id")],
+        *[f"get(sends, 0).{name} AS {name}" for name in ("visible_ms", "message_id")],
+        "nullif(get(sends, 0).md5, '') AS md5",  # A server that encrypts messages records none.
         "get(sends, 0).at_ms AS sent_ms",
         "size(history) > 0 AS is_heard",
         "size(sends) > 0 AS is_known",
@@ -221,7 +222,10 @@ def _summarize(rows: DataFrame, window: Window | None) -> DataFrame:
         "bigint(size(taken)) AS deliveries",
         "array_min(taken.receive_number) AS first_place",
         "get(taken, 0).received_ms AS first_received_ms",
-        *[f"array_{end}(concat(taken.md5, {moves}.md5)) AS received_md5_{end}" for end in ("min", "max")],
+        *[
+            f"array_{end}(array_remove(concat(taken.md5, {moves}.md5), '')) AS received_md5_{end}"
+            for end in ("min", "max")
+        ],
         f"bigint(size({pops})) AS pops",
         f"array_contains(released.is_pop, true) AND size({pops}) = 0 AND size(history) > 0 AS is_unanswered",
         f"least(get({_only('ends', EventName.DELETED)}, 0).at_ms, array_min({pops}.at_ms)) AS deleted_ms",

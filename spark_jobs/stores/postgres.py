@@ -22,7 +22,7 @@ from cqs.features import SHARED_VERSIONS
 from cqs.layout import SHARDS_MAX, derive_uid
 from cqs.util import conninfo
 from spark_jobs.common.errors import NoStore, StoreInUse
-from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version
+from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version, to_batch
 from spark_jobs.stores.shards import WRAPPED
 
 if TYPE_CHECKING:
@@ -114,8 +114,6 @@ def read_postgres(spark: SparkSession, schema: Schema, *, is_running: bool = Fal
 
 def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
     """Raises NoStore."""
-    import pyarrow as pa
-
     with schema.open_snapshot() as connection, connection.cursor("messages") as cursor:
         living = dict(_list_shards(connection))
         cursor.execute(f"SELECT id, tail, queue, {BODY_MD5} FROM messages")
@@ -126,7 +124,7 @@ def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
                 if queue in living
             ]
             if rows:
-                yield pa.RecordBatch.from_pylist(rows)
+                yield to_batch(rows)
 
 
 def _list_shards(connection: psycopg.Connection[Any]) -> Iterator[tuple[int, dict[str, int]]]:

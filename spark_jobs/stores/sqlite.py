@@ -20,7 +20,7 @@ from cqs.features import FILE_VERSIONS
 from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.common.staging import coalesce_if_small, local_frame
 from spark_jobs.journal.files import is_locked
-from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version
+from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version, to_batch
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 
 if TYPE_CHECKING:
@@ -76,8 +76,6 @@ def _opened(path: str) -> sqlite3.Connection:
 
 
 def _read(path: str, first: int, end: int) -> Iterator[pa.RecordBatch]:
-    import pyarrow as pa
-
     with closing(_opened(path)) as connection:
         connection.create_function("md5", 1, lambda body: hashlib.md5(body, usedforsecurity=False).hexdigest())
         while True:
@@ -87,7 +85,7 @@ def _read(path: str, first: int, end: int) -> Iterator[pa.RecordBatch]:
                 first = row[0] + 1
             if not rows:
                 return
-            yield pa.RecordBatch.from_pylist(rows)
+            yield to_batch(rows)
 
 
 def _to_row(key: int, queue: int, tail: int, md5: str) -> dict[str, object]:

@@ -9,6 +9,7 @@ import msgspec
 from msgspec import inspect
 
 from cqs.cache.redis.codec import _Content
+from cqs.coherence.sealing import _Secret
 from cqs.identity import Identities
 from cqs.message import Message
 from cqs.queue import Queue
@@ -19,7 +20,7 @@ from cqs.store.interface import Lease, MoveTask
 from cqs.store.rows import _Meta
 from cqs.topic import Topic
 
-ROOTS = (Queue, Topic, Identities, Message, _Meta, _Content, Lease, MoveTask, QueueChange, ServerList, _Record)
+ROOTS = (Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record)
 
 
 def list_fields(*roots: type) -> set[str]:

@@ -99,6 +99,7 @@ _KEY_MATERIAL = {
     "cqs.auth.encryption",
     "cqs.auth.sealer",
     "cqs.auth.accounts",
+    "cqs.auth.data_keys",
     "admin.security.session",
 }
 """Make keys and tokens, which must come from the system's generator and from no seeded one."""

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from cqs.cache import paths
 from cqs.cache.interface import (
     BROWSED_MAX,
+    CONTENT_BYTES_MAX,
     RESERVATION_MS,
     SAMPLED_ZONES_MAX,
     SURVEYED_MAX,
@@ -59,8 +60,6 @@ SLOTS = 256
 ENTRIES_MAX, FIFO_MAX = 500, 100
 """Maximum number of messages per script. Larger puts, fills, lookups and (FIFO) reveals are split into several scripts,
 so that none blocks the server for long."""
-CONTENT_BYTES_MAX = 16_384
-"""Larger messages are read from the store, so that the number of messages also bounds a script's bytes."""
 LOOKS_MAX = 100
 _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STALE}
 _EPOCH_BITS = 53

@@ -12,7 +12,7 @@ from cqs.commands.options import load_settings
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_backend
-from cqs.runtime.identities import find_key_problem
+from cqs.runtime.identities import find_data_key_problem, find_key_problem
 from cqs.store.interface import BackupContents
 from cqs.util.plural import counted
 
@@ -36,7 +36,10 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     folder = resolve_data_dir(config.storage)
     key = "the setting master_key" if config.security.master_key else folder / MASTER_KEY_FILE
     click.echo(f"backed up {describe(contents)} to {file}")
-    click.echo(f"Keep separately: the configuration, and {key}, without which no access key works after a restore.")
+    loss = "its messages are gone" if contents.identities.data_keys else "no access key works after a restore"
+    click.echo(f"Keep separately: the configuration, and {key}, without which {loss}.")
+    if problem := find_data_key_problem(config, contents.identities):
+        click.echo(f"cqs: with these settings, the backup could not be restored: {problem}", err=True)
     if problem := find_key_problem(config, contents.identities):
         click.echo(f"cqs: with these settings, the backup's access keys could not be restored: {problem}", err=True)
     if file.stat().st_dev == folder.stat().st_dev:

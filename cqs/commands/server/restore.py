@@ -12,7 +12,7 @@ from cqs.commands.server.backup import check_damage, describe
 from cqs.config.data_dir import MASTER_KEY_FILE
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_backend
-from cqs.runtime.identities import find_key_problem, find_sealing_problem
+from cqs.runtime.identities import find_data_key_problem, find_key_problem, find_sealing_problem
 from cqs.store.interface import BackupContents
 
 
@@ -27,13 +27,15 @@ from cqs.store.interface import BackupContents
 def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: bool, **given: object) -> None:
     """Make FILE, written by `cqs backup`, the data of an embedded server. Stop the server first.
 
-    Nothing is changed unless FILE is intact and the server's master key decrypts its access keys. Messages sent since
-    the backup are lost, and those deleted since then return, as do users and keys that were revoked since then.
+    Nothing is changed unless FILE is intact and the server's master key decrypts what is encrypted in it. Messages sent
+    since the backup are lost, and those deleted since then return, as do users and keys that were revoked since then.
     """
     config = load_settings(given).config
 
     def check(contents: BackupContents) -> None:
         check_damage(contents, is_allowed=allow_damaged)
+        if problem := find_data_key_problem(config, contents.identities):
+            raise CqsError(f"{problem}. Nothing was restored: no server could start without that key.")
         if problem := find_key_problem(config, contents.identities):
             if not without_master_key:
                 raise CqsError(f"{problem}. Nothing was restored; if the master key is lost, say --without-master-key.")
@@ -50,7 +52,9 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
         click.echo(f"cqs: revoke again what you have revoked since the backup; enabled are {' '.join(keys)}", err=True)
     if given["master_key_file"]:
         as_served = load_settings(given | {"master_key_file": None}).config
-        if problem := find_key_problem(as_served, contents.identities):
+        if problem := find_data_key_problem(as_served, contents.identities) or find_key_problem(
+            as_served, contents.identities
+        ):
             advice = (
                 f"give the server --master-key-file too, or copy that file to {MASTER_KEY_FILE} in its data directory"
             )

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
+from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
@@ -37,6 +37,7 @@ class CassandraIdentities:
         self._keys = Definitions(AccessKey)
         self._sealing_keys = Definitions(SealingKeys)
         self._declarations = Definitions(Declarations)
+        self._data_keys = Definitions(DataKey)
 
     async def identities_version(self) -> int:
         rows = await self._session.read(cql.IDENTITIES_VERSION, (REALM,))
@@ -48,6 +49,7 @@ class CassandraIdentities:
             accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
             sealing_keys = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
             declarations = self._declarations.all(_named(await self._read_all("declarations")))
+            data_keys = self._data_keys.all(_named(await self._read_all("data key")))
             if version == await self.identities_version():
                 return Identities(
                     version=version,
@@ -56,6 +58,7 @@ class CassandraIdentities:
                     keys=tuple(self._keys.all(_named(keys))),
                     sealing_keys=sealing_keys[0] if sealing_keys else SealingKeys(),
                     declarations=declarations[0] if declarations else Declarations(),
+                    data_keys=tuple(data_keys),
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
@@ -84,7 +87,14 @@ class CassandraIdentities:
 
         async def is_done() -> bool:
             now = await self.identities()
-            return records[-1] in (now.declarations, now.sealing_keys, *now.accounts, *now.users, *now.keys)
+            return records[-1] in (
+                now.declarations,
+                now.sealing_keys,
+                *now.accounts,
+                *now.users,
+                *now.keys,
+                *now.data_keys,
+            )
 
         return await self._change(plan, is_done)
 

@@ -11,7 +11,7 @@ from functools import partial
 
 import msgspec
 
-from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
+from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 from cqs.store import identity
 from cqs.store.definitions import Definitions
 from cqs.store.identity import MemoryIdentities, locate
@@ -22,6 +22,7 @@ _VERSION = "identities", "version"
 _accounts, _users, _keys = Definitions(Account), Definitions(User), Definitions(AccessKey)
 _sealing_keys = Definitions(SealingKeys)
 _declarations = Definitions(Declarations)
+_data_keys = Definitions(DataKey)
 
 
 class PostgresIdentities:
@@ -37,7 +38,9 @@ class PostgresIdentities:
         return int(await self._records.read(*_VERSION) or 0)
 
     async def identities(self) -> Identities:
-        found = await self._records.list_rows("identities", "account", "user", "key", "declarations", "sealing keys")
+        found = await self._records.list_rows(
+            "identities", "account", "user", "key", "declarations", "sealing keys", "data key"
+        )
 
         def select(wanted: str) -> list[tuple[str, str]]:
             return [(key, text) for kind, key, _, text in found if kind == wanted]
@@ -49,6 +52,7 @@ class PostgresIdentities:
             keys=tuple(_keys.all(select("key"))),
             sealing_keys=next(iter(_sealing_keys.all(select("sealing keys"))), SealingKeys()),
             declarations=next(iter(_declarations.all(select("declarations"))), Declarations()),
+            data_keys=tuple(_data_keys.all(select("data key"))),
         )
 
     async def save_account(self, account: Account) -> bool:

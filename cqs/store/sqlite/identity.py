@@ -17,7 +17,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.errors import StoreUnavailable
-from cqs.identity import AccessKey, Account, Declarations, Identities, SealingKeys, User
+from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
 from cqs.store.identity import Record, is_user_of, locate, may_replace
@@ -39,6 +39,7 @@ _users = Definitions(User)
 _keys = Definitions(AccessKey)
 _sealing_keys = Definitions(SealingKeys)
 _declarations = Definitions(Declarations)
+_data_keys = Definitions(DataKey)
 
 
 class HasThreads(Protocol):
@@ -151,6 +152,7 @@ def _identities(db: sqlite3.Connection) -> Identities:
         keys=tuple(_keys.all([(name, text) for kind, name, text in rows if kind == "key"])),
         sealing_keys=sealing_keys[0] if sealing_keys else SealingKeys(),
         declarations=declarations[0] if declarations else Declarations(),
+        data_keys=tuple(_data_keys.all([(name, text) for kind, name, text in rows if kind == "data key"])),
     )
 
 

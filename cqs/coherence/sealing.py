@@ -1,0 +1,165 @@
+"""Encrypts messages on their way to the store and to Redis, and decrypts them on their way back.
+
+    service, coherence      Message(body, attributes, trace header, deduplication id, …)
+    ───── here ─────
+    stores, Redis           Message(SEALED_BODY, one attribute with the ciphertext of these four, …)
+
+So the code above knows only plain messages, and that below keeps a sealed one like any other. A ciphertext is bound to
+its shard's storage id and its address; a move passes here in both directions, and is sealed for its new place.
+
+A message that does not decrypt is damaged (`cqs.coherence.damaged`). One whose key is missing is not: its read fails.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TypeVar, cast
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.auth.data_keys import DataKeys, UnknownDataKey
+from cqs.auth.encryption import DecryptionFailed
+from cqs.cache.interface import CONTENT_BYTES_MAX, Entry, QueueCache, Received, Residency, Taken, TakeRequest
+from cqs.message import SEALED_BODY, Attribute, Message
+from cqs.metrics.timed import wrapped
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard
+from cqs.store.interface import Claim, LocalStore, Move, Store, Wanted
+
+T = TypeVar("T")
+_SHA_256 = re.compile(r"[0-9a-f]{64}")
+_log = structlog.get_logger("cqs.store")
+
+
+class _Secret(msgspec.Struct, array_like=True, gc=False):
+    """A stored format: what is encrypted."""
+
+    body: str
+    attributes: tuple[Attribute, ...]
+    trace_header: str | None
+    dedup_id: str | None
+
+
+_encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Secret).decode
+
+
+@dataclass(frozen=True, slots=True)
+class Sealing:
+    """It always decrypts. `is_on`: it encrypts, too."""
+
+    keys: DataKeys
+    is_on: bool
+
+    def wrap_store(self, store: Store, contract: type) -> Store:
+        sealed = _SealedStore(cast(LocalStore, store), self.keys)
+        writes = ("append", "append_all", "move") if self.is_on else ()
+        return _override(store, contract, sealed, ("read", "claim", *writes))
+
+    def wrap_cache(self, cache: QueueCache) -> QueueCache:
+        """For one outside this process. Contents enter it only by `put`, and leave it only by `take`."""
+        return _override(
+            cache, QueueCache, _SealedCache(cache, self.keys), ("take", "put") if self.is_on else ("take",)
+        )
+
+
+def _override(inner: T, contract: type, outer: object, names: Sequence[str]) -> T:
+    return wrapped(inner, contract, lambda name, call: getattr(outer, name) if name in names else call)
+
+
+def _seal(keys: DataKeys, storage_id: int, message: Message) -> Message:
+    plain = _encode(_Secret(message.body, message.attributes, message.trace_header, message.dedup_id))
+    sealed = Attribute("", "", keys.encrypt(plain, b"%d %d" % (storage_id, message.address)))
+    return replace(message, body=SEALED_BODY, attributes=(sealed,), trace_header=None, dedup_id=None, md5=b"")
+
+
+def _is_sealed(message: Message) -> bool:
+    """A topic's copy can have any body, but always has an attribute with a name."""
+    return message.body == SEALED_BODY and [one.name for one in message.attributes] == [""]
+
+
+def _unseal(keys: DataKeys, storage_id: int, message: Message) -> Message:
+    """Raises as `DataKeys.decrypt`."""
+    secret = _decode(keys.decrypt(message.attributes[0].value, b"%d %d" % (storage_id, message.address)))
+    return replace(message, **msgspec.structs.asdict(secret))
+
+
+@dataclass(frozen=True, slots=True)
+class _SealedStore:
+    store: LocalStore
+    keys: DataKeys
+
+    async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
+        await self.store.append(queue, [_seal(self.keys, queue.storage_id, one) for one in messages])
+
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        await self.store.append_all(
+            [(queue, [_seal(self.keys, queue.storage_id, one) for one in messages]) for queue, messages in parts]
+        )
+
+    async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        plain = {one.message.address: one.message for one in moves}
+        sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message)) for one in moves]
+        return [plain[one.address] for one in await self.store.move(source, target, sealed)]
+
+    async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        """An id that may be the digest of a body is replaced. That goes on while encryption is off, so that switching
+        it does not end the open windows."""
+        if not self.keys.is_empty:
+            wanted = [
+                replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
+                for one in wanted
+            ]
+        return await self.store.claim(queue, wanted, window_ms)
+
+    async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
+        stored = await self.store.read(queue, addresses)
+        try:
+            return self._unseal_all(queue.storage_id, stored)
+        except UnknownDataKey:  # Another node may have added it.
+            await self.keys.load()
+            return self._unseal_all(queue.storage_id, stored)
+
+    def _unseal_all(self, storage_id: int, stored: Sequence[Message]) -> list[Message]:
+        messages = []
+        for one in stored:
+            try:
+                messages.append(_unseal(self.keys, storage_id, one) if _is_sealed(one) else one)
+            except DecryptionFailed:
+                _log.error("damaged_message", queue=storage_id, message=ids.text_of(one.address))
+                self.store.damage.record(storage_id, one.address)
+        return messages
+
+
+@dataclass(frozen=True, slots=True)
+class _SealedCache:
+    cache: QueueCache
+    keys: DataKeys
+
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
+        sealed = [replace(one, message=self._seal_small(shard, one.message)) for one in entries]
+        return await self.cache.put(shard, sealed, epoch, window)
+
+    def _seal_small(self, shard: Shard, message: Message | None) -> Message | None:
+        if message is None or message.weight >= CONTENT_BYTES_MAX:
+            return None
+        return _seal(self.keys, shard.storage_id, message)
+
+    async def take(self, shard: Shard, request: TakeRequest) -> Taken:
+        taken = await self.cache.take(shard, request)
+        for some in (taken.received, taken.dead):
+            for index, one in enumerate(some):
+                if one.message is not None and _is_sealed(one.message):
+                    some[index] = self._unseal_or_drop(shard, one, one.message)
+        return taken
+
+    def _unseal_or_drop(self, shard: Shard, received: Received, message: Message) -> Received:
+        """Contents that are dropped are read from the store, which decides what is wrong."""
+        with suppress(UnknownDataKey, DecryptionFailed):
+            return replace(received, message=_unseal(self.keys, shard.storage_id, message))
+        return replace(received, message=None)

@@ -1,0 +1,48 @@
+"""Encrypted messages stay readable, and 0.4.0 never meets one."""
+
+import pytest
+
+from tests.compat.encrypted_sample import MARK, MASTER_KEY, SAMPLES, check_marked, send, write_marked
+from tests.compat.postgres_sample import create_settings
+from tests.compat.server import ROOT, Server, copy_sample, export
+from tests.compat.test_raised_version import run
+from tests.needs import needs
+from tests.postgres_server import run_postgres
+
+pytestmark = pytest.mark.extended
+ON = {"encrypt_messages": True}
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    return export("a26f77d3", tmp_path_factory.mktemp("release"))
+
+
+def test_recorded_messages_and_their_deduplication_are_read(tmp_path):
+    expected = copy_sample(SAMPLES / "format-6", tmp_path)
+
+    with Server(tmp_path, {"master_key": MASTER_KEY}, now_ms=expected["stopped_ms"] + 1_000) as server:
+        assert send(server, "jobs.fifo", f"{MARK} fifo", MessageGroupId="g") == expected["fifo_id"]
+        check_marked(server)
+
+
+def test_messages_of_the_release_are_served_and_it_then_refuses_the_file(release, tmp_path):
+    with Server(tmp_path, {}, release) as old:
+        write_marked(old)
+    with Server(tmp_path, ON) as server:
+        check_marked(server)
+    before = (tmp_path / "data/messages.db").read_bytes()
+
+    assert "version 6, " in run(release, tmp_path, {}, "-m", "cqs", "serve")
+    assert (tmp_path / "data/messages.db").read_bytes() == before
+
+
+@needs("pg_ctlcluster")
+def test_it_is_refused_beside_a_running_release(release, tmp_path):
+    with run_postgres() as host:
+        settings = create_settings(host) | {"master_key": MASTER_KEY}
+        with Server(tmp_path, settings | {"node_name": "old"}, release):
+            told = run(ROOT, tmp_path / "new", settings | ON, "-m", "cqs", "serve")
+        assert "encrypt_messages: Encrypted messages need a newer version of CQS on these nodes: old." in told
+        with Server(tmp_path, settings | {"node_name": "old"}, release):  # The refusal has changed nothing.
+            pass

@@ -1,0 +1,92 @@
+"""What the store and the cache get from `Sealing`, and what becomes of a message that does not decrypt."""
+
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from cqs.auth.data_keys import DataKeys, UnknownDataKey
+from cqs.auth.encryption import Cipher
+from cqs.cache.interface import Entry, TakeRequest
+from cqs.cache.memory.cache import MemoryCache
+from cqs.coherence.sealing import Sealing
+from cqs.message import SEALED_BODY, Attribute, Message
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.identity import MemoryIdentities
+from cqs.store.interface import Store
+from cqs.store.memory import MemoryStore
+from cqs.testing.clock import ManualClock
+
+CLOCK = ManualClock()
+OLD, NEW = b"o" * 32, b"n" * 32
+QUEUE, OTHER = (Queue(account="1", name=f"q{n}", region="r", uid=n, created_ms=0, modified_ms=0) for n in (1, 2))
+MESSAGE = Message(1, "secret", CLOCK.now_ms(), attributes=(Attribute("a", "Binary", b"\xff"),), dedup_id="d")
+
+
+async def open_raw():
+    store = MemoryStore(CLOCK)
+    await store.open()
+    for queue in (QUEUE, OTHER):
+        await store.create(queue)
+    return store
+
+
+async def begin(identities, *master_keys):
+    keys = DataKeys(identities, Cipher(master_keys))
+    await keys.begin_encrypting(0)
+    return Sealing(keys, is_on=True)
+
+
+async def test_a_repeated_write_has_the_same_bytes_and_another_place_has_others():
+    sealing, stored = await begin(MemoryIdentities(), OLD), []
+    for queue in (QUEUE, QUEUE, OTHER):
+        raw = await open_raw()
+        await sealing.wrap_store(raw, Store).append(queue, [MESSAGE])
+        stored += await raw.read(queue, [1])
+
+    assert stored[0] == stored[1] != stored[2]
+
+
+async def test_a_changed_or_misplaced_message_is_damaged_and_stays():
+    raw = await open_raw()
+    store = (await begin(MemoryIdentities(), OLD)).wrap_store(raw, Store)
+    await store.append(QUEUE, [MESSAGE])
+    (sealed,) = await raw.read(QUEUE, [1])
+    cut = Attribute("", "", sealed.attributes[0].value[:-1])
+    await raw.append(OTHER, [sealed])
+    await raw.append(QUEUE, [replace(sealed, address=2), replace(sealed, address=3, attributes=(cut,))])
+
+    assert (await store.read(QUEUE, [1, 2, 3]), await store.read(OTHER, [1])) == ([MESSAGE], [])
+    assert store.damage.list_addresses() == {QUEUE.storage_id: [2, 3], OTHER.storage_id: [1]}
+    assert await raw.filter_stored(QUEUE, [2, 3]) == {2, 3}
+
+
+async def test_a_node_learns_a_new_key_and_without_its_master_key_fails_instead_of_finding_nothing():
+    raw, identities = await open_raw(), MemoryIdentities()
+    knowing, lacking = [(await begin(identities, *keys)).wrap_store(raw, Store) for keys in ((OLD, NEW), (OLD,))]
+    await (await begin(identities, NEW, OLD)).wrap_store(raw, Store).append(QUEUE, [MESSAGE])
+
+    assert await knowing.read(QUEUE, [1]) == [MESSAGE]
+    with pytest.raises(UnknownDataKey):
+        await lacking.read(QUEUE, [1])
+    assert raw.damage.list_addresses() == {}
+
+
+async def test_a_plain_copy_with_the_body_of_sealed_ones_is_read_as_it_is():
+    raw, copy = await open_raw(), replace(MESSAGE, body=SEALED_BODY)
+    await raw.append(QUEUE, [copy])
+
+    assert await (await begin(MemoryIdentities(), OLD)).wrap_store(raw, Store).read(QUEUE, [1]) == [copy]
+
+
+async def test_cached_contents_are_decrypted_or_left_to_the_store():
+    raw, shard = MemoryCache(CLOCK, random.Random(1), 10**6), shard_of(QUEUE)
+    own, foreign = [(await begin(MemoryIdentities(), OLD)).wrap_cache(raw) for _ in range(2)]
+    await raw.fill(shard, await raw.begin_fill(shard, 60_000), [], is_last=True)
+    await own.put(shard, [Entry(address=1, sent_ms=MESSAGE.sent_ms, message=MESSAGE)])
+    request = TakeRequest(count_max=1, visibility_ms=0, retention_ms=60_000)
+
+    found = [(await cache.take(shard, request)).received[0].message for cache in (own, foreign, raw)]
+
+    assert (found[0], found[1], found[2].body) == (MESSAGE, None, SEALED_BODY)

@@ -1,0 +1,20 @@
+"""The doctor names the queues that ask for encryption in vain."""
+
+from cqs.config import load
+from cqs.doctor.queue_checks import check_encryption
+from cqs.queue import Queue, Settings
+
+PLAIN, KMS = (
+    Queue(account="1", name=name, region="r", uid=1, created_ms=0, modified_ms=0, settings=Settings(kms_key_id=key))
+    for name, key in (("plain", ""), ("cards", "alias/cards"))
+)
+
+
+def test_only_a_stated_wish_is_a_warning_and_only_while_encryption_is_off():
+    def check(queues, **environ):
+        (found,) = check_encryption(load(flags={}, environ=environ), queues)
+        return found.level, found.text.rpartition(": ")[2]
+
+    assert check([PLAIN, KMS]) == ("warning", "cards")
+    assert check([PLAIN]) == ("ok", "plain")
+    assert check([KMS], CQS_ENCRYPT_MESSAGES="true") == ("ok", "new messages are encrypted at rest")
