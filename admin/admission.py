@@ -55,7 +55,7 @@ def _find_user(session: Session | None, users: dict[str, User]) -> User | None:
     user = users.get(session.user) if session is not None and session.user else None
     if user is None or session is None or not user.is_enabled or not session.is_of(user):
         return None
-    return user if user.password_hash else None
+    return user if user.password_hash and not user.policy else None
 
 
 def _viewer(console: Console, user: User | None, *, is_locked: bool) -> Viewer:

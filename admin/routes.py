@@ -205,6 +205,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Page(_USER, users.show, MANAGE),
     Action(_USER + "/password", manage_users.set_password, "SetPassword", users.retry, MANAGE),
     Action(_USER + "/role", manage_users.set_role, "SetRole", users.retry, MANAGE),
+    Action(_USER + "/policy", manage_users.set_policy, "SetUserPolicy", users.retry, MANAGE, SETTINGS_BYTES_MAX),
     Action(_USER + "/enabled", manage_users.set_enabled, "SetUserEnabled", users.retry, MANAGE),
     Action(_USER + "/drop", manage_users.drop, "DropUser", users.retry, MANAGE),
     Action(_USER + "/keys/add", manage_keys.add, "AddKey", users.retry, MANAGE),

@@ -124,6 +124,9 @@ ListUsers           own                          user         administrator no  
 AddUser             own                          user         administrator no    size   logged  no     never    none
 SetPassword         own                          user         administrator no    size   logged  no     always   none
 SetRole             own                          user         administrator no    size   logged  no     always   none
+AddRestrictedUser   own                          user         administrator no    size   logged  no     never    none
+SetUserPolicy       own                          user         administrator no    size   logged  no     always   none
+CheckAccess         own                          user         administrator no    size   read    no     always   none
 SetUserEnabled      own                          user         administrator no    size   logged  no     always   none
 DropUser            own                          user         administrator no    size   logged  no     never    none
 AddKey              own                          user         administrator no    size   logged  no     never    none
@@ -161,8 +164,42 @@ GetCallerIdentity own        none     read_only no    size  read   no     always
 """)
 ACTIONS = STS | SNS | SQS
 """By name alone. Rows of one name differ only in `resource` and `is_grantable`; this has that of SQS."""
+AWS_ACTIONS = {"sqs": _OF_AWS, "sns": SNS}
+UNRESTRICTED = frozenset({"HealthCheck", "DescribeCluster", "GetCallerIdentity", "ConfirmSubscription"})
+"""A user's policy has no say in these."""
+_COUNTS_AS = {
+    "PopMessages": ("sqs:ReceiveMessage", "sqs:DeleteMessage"),
+    "PeekMessages": ("sqs:ReceiveMessage",),
+    "GetMessage": ("sqs:ReceiveMessage",),
+    "ResendMessage": ("sqs:ReceiveMessage",),
+    "ChangeMessages": ("sqs:ReceiveMessage",),
+    "ChangeLeases": ("sqs:ReceiveMessage",),
+    "ImportMessages": ("sqs:SendMessage",),
+    "CancelMessages": ("sqs:DeleteMessage",),
+    "ListTenants": ("sqs:GetQueueAttributes",),
+    "ListZones": ("sqs:GetQueueAttributes",),
+    "DescribeShards": ("sqs:GetQueueAttributes",),
+    "GetNodeStatistics": ("sqs:GetQueueAttributes",),
+    "SetTenant": ("sqs:SetQueueAttributes",),
+    "PurgeZone": ("sqs:PurgeQueue",),
+    "PeekKeptCopies": ("sns:Subscribe",),
+    "RedriveSubscription": ("sns:Subscribe", "sns:Publish"),
+    "PurgeKeptCopies": ("sns:Subscribe", "sns:Unsubscribe"),
+}
+"""A user's policy names only AWS's actions. An extension that is missing here is refused to every user with one."""
 _RANKS = {Role.READ_ONLY: 0, Role.OPERATOR: 1, Role.ADMINISTRATOR: 2}
 
 
 def is_in_role(role: Role, action: str) -> bool:
     return _RANKS[role] >= _RANKS[ACTIONS[action].role]
+
+
+def list_needed(action: str, service: str = "") -> tuple[str, ...]:
+    """What a user's policy must allow on the action's main resource; nothing = no policy can allow it. `service` tells
+    apart the actions that SQS and SNS both have."""
+    permission = ACTIONS[action].permission
+    if permission in EXTENSIONS:
+        return _COUNTS_AS.get(permission, ())
+    return tuple(
+        f"{one}:{permission}" for one, rows in AWS_ACTIONS.items() if permission in rows and service in ("", one)
+    )

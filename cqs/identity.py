@@ -74,6 +74,9 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     """The session generation: console sessions started under another number are invalid."""
     ended: tuple[EndedSession, ...] = ()
     """Console sessions that were logged out."""
+    policy: str = ""
+    """Restricts its keys (`cqs.auth.policy.identity`); "" = only its role does. With one, it is no administrator and
+    has no password."""
 
     @property
     def arn(self) -> str:
@@ -119,6 +122,7 @@ class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True
     role: Role
     password_hash: str = ""
     """argon2id, also of a password that the file has in plain text."""
+    policy: str = ""
 
 
 class KeyDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
@@ -190,6 +194,8 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     """Set only where policies are evaluated."""
     service: str = ""
     """The name of a service that calls on its own behalf; it has no account."""
+    policy: str = ""
+    """The user's own."""
 
     @property
     def arn(self) -> str:

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 import structlog
 import uvloop
 
+from cqs.api.access_check import read_engine
 from cqs.api.admission import Admission
 from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
@@ -458,7 +459,8 @@ def _take_commands(
     """Serves `cqs user` and `cqs key` where they can't open the store, because this server has it to itself."""
     if backend.is_shared or not backend.is_durable:
         return contextlib.nullcontext()
-    return admin_socket.listen(resolve_data_dir(config.storage), auth.accounts, engine.change_log)
+    resources = read_engine(engine, Mode(config.security.auth))
+    return admin_socket.listen(resolve_data_dir(config.storage), auth.accounts, engine.change_log, resources)
 
 
 async def _run(server: _Server, stop: Shutdown) -> int:

@@ -3,10 +3,11 @@ sessions."""
 
 from __future__ import annotations
 
+from cqs.auth.policy.identity import SHORT_FORMS, compose
 from cqs.identity import Role
 
 from ..context import ActionResult, RequestContext
-from ..forms.edits import read_edit
+from ..forms.edits import find_edits, read_edit, read_shown
 from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
 from ..views.users import find_user
@@ -50,6 +51,22 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_role(person.user.name, role)
     return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
+
+
+async def set_policy(context: RequestContext, form: Form) -> ActionResult:
+    """The document, with the short forms added. Raises BadInput, and what `Accounts.set_policy` raises."""
+    user = (await find_user(context, context.parts["user"])).user
+    names = {name: form.text(name).replace(",", " ").split() for name in SHORT_FORMS}
+    document = form.word("policy")
+    policy = compose([document] if document else [], names)
+    if bool(policy) == form.is_on("none"):
+        raise BadInput("Enter a policy. To have none, empty all fields and tick the box.")
+    now = {"policy": user.policy}
+    if not find_edits(read_shown(form, now), {"policy": policy}, now, "this user"):
+        return _done(context, user.name, "Nothing had changed.")
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.set_policy(user.name, policy)
+    return _done(context, user.name, f"{user.name} has {'a new' if policy else 'no'} policy now.")
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:

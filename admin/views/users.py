@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 
 import msgspec
 from aiohttp import web
 
 from cqs.auth.passwords import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN
+from cqs.auth.policy.identity import SHORT_FORMS
 from cqs.errors import CqsError, NoSuchIdentity
 from cqs.identity import AccessKey, Role, User
 
 from ..context import RequestContext
-from ..forms.edits import write_shown
+from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
 from ..security.roles import MANAGE
 from ..snippets import ELLIPSIS, Snippets
@@ -47,18 +49,24 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The user's page again, with the reason why nothing was done."""
-    return await render_user(context, context.parts["user"], error=str(error), status=422)
+    return await render_user(context, context.parts["user"], error=str(error), status=422, form=form)
 
 
-async def render_user(context: RequestContext, name: str, *, error: str = "", status: int = 200) -> web.StreamResponse:
+async def render_user(
+    context: RequestContext, name: str, *, error: str = "", status: int = 200, form: Form | None = None
+) -> web.StreamResponse:
     """One user; with the secret of a key that was just created. Raises NoSuchIdentity when the viewer may not see the
     user."""
     person = await find_user(context, name)
+    policy, form = person.user.policy, form if form and form.has("policy") else Form([])
     return context.page(
         "user.html",
         status=status,
         person=person,
         shown_role=write_shown({"role": person.user.role.value}),
+        shown_policy=write_shown({"policy": policy}) | keep_shown(form),
+        policy=form.text("policy", json.dumps(json.loads(policy), indent=2) if policy else ""),
+        short_forms=[(name, text.replace("`", ""), form.text(name)) for name, text in SHORT_FORMS.items()],
         roles=ROLES,
         new_key=context.flash if context.flash is not None and context.flash.secret else None,
         error=error,
@@ -112,6 +120,7 @@ def _snippets(context: RequestContext, name: str) -> Snippets:
         "New key": f"key add {user}",
         "Disable or drop a key": f"key disable {ELLIPSIS}\nkey delete --yes {ELLIPSIS}",
         "Change role": f"user role {user} operator",
+        "Restrict": f"user policy {user} --send orders",
         "Set password": f"user passwd {user}",
         "Disable": f"user disable {user}",
         "Drop": f"user delete --yes {user}",

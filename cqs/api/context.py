@@ -19,7 +19,7 @@ from cqs.api.urls import BaseUrls
 from cqs.changes.log import Actor, Via
 from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
 from cqs.identity import Caller, Mode
-from cqs.queue import Queue, QueueName
+from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.service.queue_rules import FIFO_SUFFIX
@@ -84,17 +84,31 @@ class Context(msgspec.Struct, gc=False):
     async def _create(self, name: QueueName) -> Queue:
         """Raises QueueDoesNotExist if the caller may not create it, or nobody can. A FIFO queue deduplicates by
         content, so that it accepts sends with and without a deduplication id."""
-        region = self.engine.tuning.region
         changes: dict[str, object] = {}
         if name.name.endswith(FIFO_SUFFIX):
             changes = {"is_fifo": True, "is_content_dedup": True}
         if _ACCOUNT.fullmatch(name.account):
             with suppress(AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueNameExists):
-                planned = Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
-                self.access.authorize(self.caller, "CreateQueue", planned)
+                self.access.authorize(self.caller, "CreateQueue", self.plan_queue(name))
                 creating = queues.create(self.engine, name, changes, {}, self.read_region())
                 return await self.record("CreateQueue", creating)
         return await self.engine.coherence.registry_sync.find(name)
+
+    def plan_queue(self, name: QueueName) -> Queue:
+        """A stand-in for authorizing a queue that this call would create."""
+        region = self.engine.tuning.region
+        return Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
+
+    def build_arn(self, service: str, name: str) -> str:
+        """Of a queue or topic that this call would create."""
+        return f"arn:aws:{service}:{self.engine.tuning.region}:{self.caller.account}:{name}"
+
+    async def authorize_named(self, action: str, arn: str) -> None:
+        """For a queue that a restricted user's call only names, and that need not exist. Raises AccessDenied."""
+        name = name_of_arn(arn) if self.caller.policy else None
+        if name is not None and name.account == self.caller.account:  # The action refuses any other.
+            queue = await self.engine.coherence.registry_sync.read_current(name)
+            self.access.authorize(self.caller, action, queue or self.plan_queue(name))
 
     async def record(self, action: str, work: Awaitable[T]) -> T:
         """Awaits the work, and writes what it changes to the change log, as the caller's."""
@@ -113,6 +127,9 @@ class Context(msgspec.Struct, gc=False):
         """Returns when a call that has waited may continue. Raises what a new call by the same caller would raise
         now."""
         caller = self.access.renewed(self.caller)
+        if caller.policy and not self.caller.policy:  # Until now, nobody may have needed the circumstances.
+            now = self.proxies.read_circumstances(self.request, self.head, self.engine.clock.now_ms() // 1_000)
+            caller = msgspec.structs.replace(caller, circumstances=now)
         self.access.authorize_call(caller, self.action)
         self.access.authorize(caller, self.action, self.engine.registry.get(queue.key) or queue)
 

@@ -30,6 +30,7 @@ from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
 from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
 from cqs.api.families import Family, negotiate
+from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.request import SLICE_BYTES, STANDBY, Client, Head, Reply, Request, RequestIds, index_headers
@@ -238,6 +239,8 @@ class Dispatcher:
                     self._proxies,
                     permit,
                 )
+                if caller.policy:
+                    await authorize_request(context, row, given)
                 output = await operation.act(context, given)
                 reply = codec.write_result(operation, output, request_id, context.undelivered)
                 if len(reply.body) > SLICE_BYTES:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import copy
 import secrets
 from base64 import b32encode
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -20,10 +20,12 @@ from cqs.auth.credentials import Credentials
 from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
+from cqs.auth.policy.identity import compose
 from cqs.auth.sealer import rewrap
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
+from cqs.features import IDENTITY_POLICIES, Feature
 from cqs.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
@@ -62,6 +64,21 @@ def check_not_last(identities: Identities, user: User, home: str) -> None:
         raise IdentityError(f"{user.name!r} is the last administrator{whose} who can log in: make another one first.")
 
 
+def check_restricted(policy: str, role: Role, password: str) -> None:
+    """Raises IdentityError if a user with a policy could get around it."""
+    if policy and role is Role.ADMINISTRATOR:
+        raise IdentityError("An administrator can't have a policy, since it could remove it: use the role operator.")
+    if policy and password:
+        raise IdentityError(
+            "A user can't have both a policy and a password, since the console shows the whole account: remove the "
+            "password, or use two users."
+        )
+
+
+async def _require_nothing(feature: Feature) -> None:
+    """No other version will see the store."""
+
+
 ENDED_SESSIONS_MAX = 64
 """Logged-out sessions remembered per user; one more ends all sessions of the user."""
 
@@ -85,6 +102,8 @@ def describe_user(before: User | None, after: User) -> Change:
     parts = [*([] if before else ["created"]), *compare(old, {"account": after.account, "role": after.role})]
     if after.password_hash != (before.password_hash if before else ""):
         parts.append("new password" if after.password_hash else "no password")
+    if after.policy != (before.policy if before else ""):
+        parts.append(f"policy={after.policy}" if after.policy else "no policy")
     if before and after.is_enabled != before.is_enabled:
         parts.append("enabled" if after.is_enabled else "disabled")
     return Change(after.name, join(parts))
@@ -125,8 +144,11 @@ class Accounts:
         clock: Clock,
         credentials: Credentials,
         home: str = DEFAULT_ACCOUNT,
+        require: Callable[[Feature], Awaitable[None]] = _require_nothing,
     ) -> None:
-        """`home`: the server's own account, whose administrators manage all others."""
+        """`home`: the server's own account, whose administrators manage all others. `require`: the backend's; a
+        change that sets a policy also raises what that raises."""
+        self._require = require
         self.home = home
         self._store = store
         self.cipher = cipher
@@ -162,16 +184,18 @@ class Accounts:
             raise IdentityError(f"{account_id!r} is not an account id: it must be twelve digits.")
         return Account(account_id=account_id, name=name, created_ms=self.clock.now_ms())
 
-    def build_user(self, name: str, account_id: str, role: Role, password_hash: str) -> User:
+    def build_user(self, name: str, account_id: str, role: Role, password_hash: str, policy: str = "") -> User:
         """A checked user, not stored yet."""
         if not USER_NAME.fullmatch(name):
             raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
+        check_restricted(policy, role, password_hash)
         return User(
             name=name,
             account=self.build_account(account_id).account_id,
             role=role,
             user_id="AIDA" + _letters(17),
             password_hash=password_hash,
+            policy=policy,
             created_ms=self.clock.now_ms(),
         )
 
@@ -195,6 +219,8 @@ class Accounts:
 
     async def save_all(self, version: int, records: Sequence[Record], changes: Sequence[Change] = ()) -> bool:
         """As the store's. The caller has checked the records, and `changes` describe them."""
+        if any(isinstance(one, User) and one.policy for one in records):
+            await self._require(IDENTITY_POLICIES)
         is_saved = await note_write(self._store.save_all(version, records), *changes)
         await self._credentials.refresh()
         return is_saved
@@ -208,15 +234,28 @@ class Accounts:
         return known[0] if known else account
 
     async def add_user(
-        self, name: str, account_id: str, role: Role, password: str = "", password_hash: str = ""
+        self,
+        name: str,
+        account_id: str,
+        role: Role,
+        password: str = "",
+        password_hash: str = "",
+        policy: str | None = None,
     ) -> User:
         """Creates a user, and its account if that does not exist. A user without a password can't log in."""
         kept = check_hash(password_hash) if password_hash else ""
-        user = self.build_user(name, account_id, role, await self.passwords.hash(password) if password else kept)
+        policy = "" if policy is None else compose([policy], {})
+        user = self.build_user(
+            name, account_id, role, await self.passwords.hash(password) if password else kept, policy
+        )
         await self._credentials.refresh()
         identities = self._credentials.identities
         if sum(one.account == account_id for one in identities.users) >= USERS_PER_ACCOUNT_MAX:
             raise IdentityError(f"Account {account_id} has {USERS_PER_ACCOUNT_MAX} users already: delete one first.")
+        if policy and all(one.name != name for one in identities.users):
+            await self._require(IDENTITY_POLICIES)
+        elif policy:
+            raise IdentityError(f"There is a user {name!r} already.")
         if all(one.account_id != account_id for one in identities.accounts):
             await self.add_account(account_id)
         if not await note_write(self._store.save_user(user), describe_user(None, user)):
@@ -231,6 +270,11 @@ class Accounts:
 
     async def set_role(self, name: str, role: Role) -> None:
         await self._change_user(name, lambda user: without_sessions(user, role=role))
+
+    async def set_policy(self, name: str, policy: str) -> None:
+        """An empty `policy` removes it: then only its role restricts the user."""
+        kept = compose([policy], {}) if policy else ""
+        await self._change_user(name, lambda user: msgspec.structs.replace(user, policy=kept))
 
     async def set_user_enabled(self, name: str, is_enabled: bool) -> None:
         """A disabled user can't log in, and none of its keys is accepted."""
@@ -350,6 +394,9 @@ class Accounts:
             changed = change(user)
             if not is_administrating(changed):
                 check_not_last(identities, user, self.home)
+            check_restricted(changed.policy, changed.role, changed.password_hash)
+            if changed.policy and changed.policy != user.policy:
+                await self._require(IDENTITY_POLICIES)
             write = self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1))
             if await note_write(write, describe_user(user, changed)):
                 await self._credentials.refresh()

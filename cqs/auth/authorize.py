@@ -8,6 +8,7 @@
 For an action that shows messages, the policy must admit ReceiveMessage as well: a caller denied that must not read
 them by a peek. A role is a ceiling: no policy lets a read-only user change anything. A stored policy that can't be
 parsed grants nothing to other accounts and denies nothing to the owner, who must be able to repair it.
+A user that has a policy of its own must also pass `cqs.auth.restrictions`.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from __future__ import annotations
 from cqs.action_table import ACTIONS, is_in_role
 from cqs.auth.policy.model import Policy, Verdict
 from cqs.auth.policy.parser import read_stored
+from cqs.auth.restrictions import authorize_identity
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller
 from cqs.queue import Queue
@@ -32,8 +34,10 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
             raise _denied(caller, asked, queue.arn, "with an explicit deny in a resource-based policy")
         if not is_in:
             raise _denied(caller, permission, queue.arn, f"because the role {caller.role.value} does not allow it")
+        authorize_identity(caller, action, queue.arn, text)
         return
     if verdict is Verdict.ALLOWED and is_in and ACTIONS[action].is_grantable:
+        authorize_identity(caller, action, queue.arn)
         return
     if policy is None or not policy.allows_something_to(caller):
         raise QueueDoesNotExist
@@ -43,6 +47,14 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
         else f"because no resource-based policy allows the sqs:{asked.lower()} action"
     )
     raise _denied(caller, asked, queue.arn, why)
+
+
+def authorize_own_queue(caller: Caller, action: str, queue: Queue) -> None:
+    """As `authorize_queue`, in signed mode, where a queue's policy neither allows nor denies."""
+    if caller.account != queue.account:
+        raise QueueDoesNotExist
+    authorize_account(caller, action)
+    authorize_identity(caller, action, queue.arn)
 
 
 def _evaluate(policy: Policy | None, caller: Caller, permission: str, resource: str) -> tuple[str, Verdict]:
@@ -62,6 +74,8 @@ def authorize_server(caller: Caller, action: str, home: str) -> None:
     if caller.account != home:
         why = f"because only users of the server's own account ({home}) may do this"
         raise _denied(caller, action, f"arn:aws:sqs:*:{home}:*", why)
+    if caller.policy:
+        raise _denied(caller, action, f"arn:aws:sqs:*:{home}:*", "because no identity-based policy can allow it")
 
 
 def authorize_account(caller: Caller, action: str) -> None:

@@ -166,5 +166,6 @@ class Credentials:
             role=user.role,
             key_id=key.key_id,
             secret_tag=hash(secret),
+            policy=user.policy,
         )
         return Credential(key_id=key.key_id, secret=secret, caller=caller)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from cqs.action_table import ACTIONS, SNS, is_in_role
 from cqs.auth.policy.model import Verdict
 from cqs.auth.policy.parser import read_stored
+from cqs.auth.restrictions import authorize_identity
 from cqs.errors import AccessDenied
 from cqs.identity import Caller, Circumstances, Mode, Role
 from cqs.queue import Queue, name_of_arn
@@ -35,15 +36,18 @@ def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | 
     AccessDenied."""
     if mode is Mode.OPEN:
         return
-    permission, verdict = ACTIONS[action].permission, Verdict.SILENT
+    permission, verdict, policy = ACTIONS[action].permission, Verdict.SILENT, ""
     if mode is Mode.ENFORCED and topic is not None:
-        verdict = _evaluate(topic.attributes.get("Policy", ""), caller, permission, topic.arn)
+        policy = topic.attributes.get("Policy", "")
+        verdict = _evaluate(policy, caller, permission, topic.arn)
     is_granted = caller.account == arn.split(":")[4] or (verdict is Verdict.ALLOWED and permission in TOPIC_GRANTS)
     if verdict is Verdict.DENIED:
         raise _deny(caller, permission, arn, "with an explicit deny in a resource-based policy")
     if not is_granted:
         raise _deny(caller, permission, arn, f"because no resource-based policy allows the SNS:{permission} action")
     authorize_role(mode, caller, action, arn)
+    if caller.policy:
+        authorize_identity(caller, action, topic.arn if topic else arn, policy)
 
 
 def authorize_role(mode: Mode, caller: Caller, action: str, arn: str = "*") -> None:
@@ -70,6 +74,7 @@ def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subs
     elif mode is not Mode.OPEN and caller.account != subscription.owner:
         raise _deny(caller, action, topic.build_arn(subscription), "because it belongs to another account")
     authorize(mode, replace(caller, role=Role.OPERATOR), "Subscribe", topic.arn, topic)
+    authorize_identity(caller, action, topic.arn)
 
 
 def find_problem(mode: Mode, topic: Topic, queue: Queue | None, now_ms: int) -> str:

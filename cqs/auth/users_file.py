@@ -6,6 +6,7 @@
     role = "administrator"                      # administrator, operator or read_only
     password_hash = "$argon2id$v=19$m=65536…"   # or password = "…"; neither: no console
     keys = [{ id = "AKIA…", secret = "…" }]
+    send = ["orders-*"]                         # and the other short forms, or policy = '{"Statement": …}'
 
 `cqs.auth.users_sync` applies it to the store.
 """
@@ -17,7 +18,8 @@ from pathlib import Path
 
 import msgspec
 
-from cqs.errors import ConfigError, UnreadableText
+from cqs.auth.policy.identity import SHORT_FORMS, compose
+from cqs.errors import ConfigError, IdentityError, UnreadableText
 from cqs.identity import Role
 from cqs.util.private_file import is_private
 from cqs.util.text import decode_text
@@ -41,6 +43,20 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
     password: str = ""
     password_hash: str = ""
     keys: tuple[DeclaredKey, ...] = ()
+    policy: str | tuple[str, ...] | None = None
+    send: tuple[str, ...] | None = None
+    receive: tuple[str, ...] | None = None
+    create: tuple[str, ...] | None = None
+    publish: tuple[str, ...] | None = None
+    work: tuple[str, ...] | None = None
+
+    def compose_policy(self) -> str:
+        """ "Empty if it has none of the members for one. Raises IdentityError."""
+        names = {form: given for form in SHORT_FORMS if (given := getattr(self, form)) is not None}
+        policy = compose([self.policy] if isinstance(self.policy, str) else self.policy or (), names)
+        if not policy and (names or self.policy is not None):
+            raise IdentityError("its lists are empty, which would not restrict it at all: name something.")
+        return policy
 
 
 class Declared(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

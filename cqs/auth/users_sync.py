@@ -4,6 +4,7 @@
     ───────────────────────    ─────
     an entry is new            it is created. If it exists, it stays as it is, since the console may have changed it;
                                but no console changes a secret, so a key that is older than the file gets the file's
+                               A policy is applied in any case
     a value was edited         gets that value; a deleted user is created again, a deleted key only with a new secret
     an entry is unchanged      keeps what the console or a command did, also a deletion
     an entry is gone           it stays, or is disabled once. The file never enables anything
@@ -34,6 +35,7 @@ from cqs.auth.accounts import (
     KEYS_PER_USER_MAX,
     Accounts,
     check_not_last,
+    check_restricted,
     describe_key,
     describe_user,
     is_administrating,
@@ -42,7 +44,7 @@ from cqs.auth.accounts import (
 from cqs.auth.passwords import check_hash
 from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser
 from cqs.changes.notes import Change
-from cqs.errors import ConfigError, IdentityError, StoreUnavailable
+from cqs.errors import ConfigError, IdentityError, StoreUnavailable, UnsupportedOperation
 from cqs.identity import (
     AccessKey,
     Declaration,
@@ -50,6 +52,7 @@ from cqs.identity import (
     Identities,
     KeyDeclaration,
     Presence,
+    Role,
     User,
     UserDeclaration,
 )
@@ -95,7 +98,11 @@ async def apply(accounts: Accounts, file: UsersFile) -> list[Difference]:
         merge = _Merge(accounts, file, stored, hashes)
         await merge.run()
         records = merge.list_records()
-        if not records or await accounts.save_all(stored.version, records, merge.changes):
+        try:
+            is_saved = not records or await accounts.save_all(stored.version, records, merge.changes)
+        except UnsupportedOperation as error:
+            raise ConfigError(f"{file.origin}: {error}") from error
+        if is_saved:
             await merge.compare_passwords()
             return merge.differences
     raise Contended("The users file was not applied, because others kept changing users or keys. Try again.")
@@ -168,7 +175,10 @@ class _Merge:
         known = one.name, last.password_hash if last else ""
         if known not in self._hashes:
             self._hashes[known] = await self._hash(one, last, user)
-        now = UserDeclaration(account=one.account, role=one.role, password_hash=self._hashes[known])
+        now = UserDeclaration(
+            account=one.account, role=one.role, password_hash=self._hashes[known], policy=one.compose_policy()
+        )
+        check_restricted(now.policy, now.role, now.password_hash)
         is_edited = last is None or replace(last, file_ms=0) != now
         if is_edited and self._is_outdated(f"user {one.name}", last):
             return
@@ -182,10 +192,12 @@ class _Merge:
         if is_edited:
             self._declared_users[one.name] = replace(now, file_ms=self._file_ms)
             if user is None:
-                self._put_user(self._accounts.build_user(one.name, account, one.role, now.password_hash))
+                self._put_user(self._accounts.build_user(one.name, account, one.role, now.password_hash, now.policy))
             elif last is not None and _is_about(last, user):
                 self._edit_user(user, last, now)
-        self._compare_user(one, now.password_hash)
+            elif now.policy:
+                self._edit_user(user, replace(now, policy=""), now)
+        self._compare_user(one, now)
 
     async def _hash(self, one: DeclaredUser, *known: UserDeclaration | User | None) -> str:
         """A known hash of the file's password if there is one, so that equal passwords compare equal."""
@@ -205,12 +217,17 @@ class _Merge:
             role=now.role if is_reset or now.role != last.role else user.role,
             password_hash=(now if is_reset or now.password_hash != last.password_hash else user).password_hash,
         )
+        if is_reset or now.policy != last.policy:
+            edited = replace(edited, policy=now.policy)
+        if edited.policy:  # A restriction wins over what would get around it, wherever either came from.
+            role = next(one for one in (edited.role, now.role, user.role) if one is not Role.ADMINISTRATOR)
+            edited = replace(edited, role=role, password_hash="")
         if is_reset:
             self._reset.add(user.name)
         if edited != user:
             self._put_user(without_sessions(edited, version=user.version + 1))
 
-    def _compare_user(self, one: DeclaredUser, password_hash: str) -> None:
+    def _compare_user(self, one: DeclaredUser, now: UserDeclaration) -> None:
         what, user = f"user {one.name}", self._users.get(one.name)
         if user is None:
             self._differ(f"{what} was deleted, but is still in the file", "remove it, or edit it to create it again")
@@ -219,7 +236,9 @@ class _Merge:
             self._differ(f"{what} is disabled, but still in the file", "remove it from the file, or enable it")
         if user.role != one.role:
             self._differ(f"{what} has the role {user.role}, but the file says {one.role}", _MAKE_EQUAL)
-        if user.password_hash != password_hash:
+        if user.policy != now.policy:
+            self._differ(f"the policy of {what} is not as the file says", _MAKE_EQUAL)
+        if user.password_hash != now.password_hash:
             self._other_passwords.append((one, user))
 
     def _merge_key(self, entry: DeclaredUser, one: DeclaredKey) -> None:

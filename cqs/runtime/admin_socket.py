@@ -24,6 +24,7 @@ from typing import Any
 import msgspec
 import structlog
 
+from cqs.api.access_check import Resources
 from cqs.api.actions import identities
 from cqs.api.operations import define, name_action
 from cqs.auth.accounts import Accounts
@@ -49,7 +50,7 @@ class Call(msgspec.Struct, frozen=True):
     sample: bytes = b""
 
 
-async def perform(accounts: Accounts, change_log: ChangeLog, call: Call) -> dict[str, Any]:
+async def perform(accounts: Accounts, change_log: ChangeLog, resources: Resources, call: Call) -> dict[str, Any]:
     """The members of the result. Raises what the action raises."""
     act = _ACTS.get(call.action)
     if act is None:
@@ -59,17 +60,19 @@ async def perform(accounts: Accounts, change_log: ChangeLog, call: Call) -> dict
             "The running server encrypts with another master key than the first one given here, so nothing was done. "
             "Restart it with the new master_key first."
         )
-    work = act(identities.Administrator(accounts, accounts.home), msgspec.convert(call.members, define(act).input))
+    work = act(
+        identities.Administrator(accounts, accounts.home, resources), msgspec.convert(call.members, define(act).input)
+    )
     result = await change_log.record(Actor(who=call.who, account=accounts.home, via=Via.COMMAND), call.action, work)
     return dict(msgspec.to_builtins(result) or {})
 
 
 @asynccontextmanager
-async def listen(folder: Path, accounts: Accounts, change_log: ChangeLog) -> AsyncIterator[None]:
+async def listen(folder: Path, accounts: Accounts, change_log: ChangeLog, resources: Resources) -> AsyncIterator[None]:
     """Answers in the folder, whose lock this process must hold. Where no socket can be made, logs that."""
     path, server = folder / SOCKET_NAME, None
     try:
-        server = await asyncio.start_unix_server(partial(_answer, accounts, change_log), sock=_bind(path))
+        server = await asyncio.start_unix_server(partial(_answer, accounts, change_log, resources), sock=_bind(path))
     except OSError as error:
         _log.warning("admin_socket_not_opened", path=str(path), reason=error.strerror or str(error))
     try:
@@ -128,12 +131,17 @@ def _shorten(path: Path) -> Iterator[str]:
 
 
 async def _answer(
-    accounts: Accounts, change_log: ChangeLog, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    accounts: Accounts,
+    change_log: ChangeLog,
+    resources: Resources,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
 ) -> None:
     try:
         async with asyncio.timeout(ANSWER_S_MAX):
             line = await reader.readline()
-        answer: tuple[str, object] = "", await perform(accounts, change_log, msgspec.convert(json.loads(line), Call))
+        call = msgspec.convert(json.loads(line), Call)
+        answer: tuple[str, object] = "", await perform(accounts, change_log, resources, call)
     except Exception as error:
         answer = type(error).__name__, report_failure(error)
     writer.write(json.dumps(answer).encode() + b"\n")

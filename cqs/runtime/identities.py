@@ -28,7 +28,7 @@ from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import ConfigError
 from cqs.identity import Identities
 from cqs.runtime.backends import build_backend, find_backend
-from cqs.store.backend import Backend
+from cqs.store.backend import Backend, MemoryBackend
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.util import files
 
@@ -52,8 +52,10 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     stored = await identities.identities()
     check_data_keys(config, stored)
     problem = (find_key_problem if backend.election else check_master_key)(config, stored)
-    services = _build_services(config, identities, clock)
+    services = _build_services(config, backend, identities, clock)
     await services.credentials.refresh()
+    if config.security.auth == "open" and any(user.policy for user in services.credentials.identities.users):
+        _log.warning("policies_not_applied", hint='with auth = "open" anybody may do anything; set auth = "signed"')
     if problem:
         _log.warning("access_keys_undecryptable", reason=problem)
     is_common = bool(config.security.master_key) or not backend.is_shared  # Or each server has made up its own.
@@ -170,7 +172,7 @@ def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
     with suppress(ConfigError):
         if config.security.master_key or os.path.exists(_master_key_file(config)):
             keys = _master_keys(config)
-    return _build_services(config, MemoryIdentities(stored), clock, keys).accounts
+    return _build_services(config, MemoryBackend(config, clock), MemoryIdentities(stored), clock, keys).accounts
 
 
 @asynccontextmanager
@@ -181,16 +183,17 @@ async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]
         raise ConfigError(
             "in_memory: a server in memory has no data to open; give --endpoint, or declare its users in users_file"
         )
-    async with build_backend(config, clock).borrow_identities() as identities:
-        yield _build_services(config, identities, clock).accounts
+    backend = build_backend(config, clock)
+    async with backend.borrow_identities() as identities:
+        yield _build_services(config, backend, identities, clock).accounts
 
 
 def _build_services(
-    config: Config, identities: IdentityStore, clock: Clock, master_keys: Sequence[bytes] = ()
+    config: Config, backend: Backend, identities: IdentityStore, clock: Clock, master_keys: Sequence[bytes] = ()
 ) -> AuthServices:
     cipher = Cipher(master_keys or _master_keys(config))
     credentials = Credentials(identities, cipher, clock)
-    accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account)
+    accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account, backend.require)
     return AuthServices(accounts, credentials)
 
 

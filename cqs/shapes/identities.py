@@ -20,6 +20,37 @@ class AddUserRequest(Shape, frozen=True, kw_only=True, gc=False):
     password: str = ""
 
 
+class AddRestrictedUserRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Not a member of AddUser, which an older server would ignore. `account` "" = the caller's."""
+
+    user_name: str
+    policy: str
+    role: str = "operator"
+    account: str = ""
+
+
+class SetUserPolicyRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`policy` "" removes it."""
+
+    user_name: str
+    policy: str
+
+
+class CheckAccessRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`resource`: an ARN, or a name in the user's account. `source_ip` "" = unknown."""
+
+    user_name: str
+    action: str
+    resource: str
+    source_ip: str = ""
+    secure_transport: bool = True
+
+
+class CheckAccessResult(Output, frozen=True, kw_only=True, gc=False):
+    allowed: bool
+    reason: str
+
+
 class SetPasswordRequest(Shape, frozen=True, kw_only=True, gc=False):
     """`password` "" removes it."""
 
@@ -77,6 +108,7 @@ class UserEntry(Output, frozen=True, kw_only=True, gc=False):
     has_password: bool
     created_at: int
     keys: list[KeyEntry]
+    policy: str = ""
 
 
 class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):

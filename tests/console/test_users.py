@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.admin.security.session import FLASH_MS_MAX
 from cqs.identity import Role, User
@@ -178,3 +179,30 @@ async def test_a_refused_user_form_does_not_bring_the_password_back(root: Desk) 
 
     assert page.status == 422
     assert "typed secretly" not in page.text
+
+
+async def test_a_policy_is_written_from_short_forms_kept_when_refused_and_removed_only_on_purpose(root: Desk) -> None:
+    await root.post("/users/add", name="shop")
+
+    assert "arn:aws:sqs:*:*:replies" in (await root.post("/users/shop/policy", policy="", send="orders, replies")).words
+    refused = await root.post("/users/shop/policy", policy='{"Statement": half')
+    assert refused.status == 422 and "not valid JSON" in refused.words and '{"Statement": half' in refused.words
+    assert (await root.post("/users/shop/policy", policy="")).status == 422
+    assert (await user_of(root, "shop")).policy
+
+    await root.post("/users/shop/policy", policy="", none="1")
+    assert not (await user_of(root, "shop")).policy
+
+
+async def test_no_user_with_a_policy_gets_into_the_console(root: Desk) -> None:
+    assert "both a policy and a password" in (await root.post("/users/alice/policy", policy="", send="orders")).words
+    await root.post("/users/add", name="shop")
+    await root.post("/users/shop/policy", policy="", send="orders")
+    assert "both a policy and a password" in (await root.post("/users/shop/password", password=PASSWORD)).words
+    assert "administrator can't have a policy" in (await root.post("/users/shop/role", role="administrator")).words
+
+    await root.log_in("alice")
+    assert await root.is_in()
+    unchecked = replace(await user_of(root, "alice"), policy=(await user_of(root, "shop")).policy)
+    await root.accounts.save_all((await root.accounts.identities()).version, [unchecked])
+    assert not await root.is_in()

@@ -107,9 +107,13 @@ class Reader:
         psql = f"psql -v ON_ERROR_STOP=1 -h {primary.folder} -p {primary.port} -U postgres shop"
         self.run(psql, self.fill_in(script))
 
-    def create_users(self):
+    def create_users(self, is_restricted=True):
         """Step 3, without a terminal."""
-        told = self.run(find_block("cqs user add").replace("--password ", "--password-stdin "), "a long password\n")
+        script = find_block("cqs user add").replace("--password ", "--password-stdin ")
+        self.use_key(script if is_restricted else re.sub(r" --\w+ 'jobs\*'", "", script), "a long password\n")
+
+    def use_key(self, script, typed=""):
+        told = self.run(script, typed)
         self.environment |= dict(re.findall(r"(AWS_\w+)=(\S+)", told))
 
     def run_backup(self, program):
@@ -189,8 +193,9 @@ def test_the_steps_lead_to_a_pair_with_tls_that_knows_its_clients_and_hands_over
         doctor = reader.run(find_command("cqs doctor --config"))
         assert ("with a synchronous replica" in doctor, "is active; standing by" in doctor) == (True, True), doctor
 
+        reader.use_key("cqs key add admin --config /etc/cqs.toml")
         until(lambda: "has handed over" in reader.run(find_command("cqs drain ") + " || true"))
-        sqs.delete_queue(QueueUrl=url)
+        sqs.create_queue(QueueName="jobs-later")
 
     for machine in "01":  # Each has made one of the two changes.
         assert f'"{CLIENT}"' in Path(reader.folder, machine, "console/actions.jsonl").read_text()
@@ -200,7 +205,7 @@ def test_the_steps_lead_to_a_pair_with_tls_that_knows_its_clients_and_hands_over
 def test_a_dump_is_restored(reader, case, tmp_path_factory):
     if case == "dump of 0.4.0":
         reader.environment["PYTHONPATH"] = str(export("a26f77d3", tmp_path_factory.mktemp("source")))
-    reader.create_users()
+    reader.create_users(is_restricted=case != "dump of 0.4.0")
     with reader.serve() as server, reader.connect(reader.ports[0]) as sqs:
         url = sqs.create_queue(QueueName="jobs")["QueueUrl"]
         sqs.send_message(QueueUrl=url, MessageBody="before")

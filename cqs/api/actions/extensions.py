@@ -122,6 +122,8 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
     queue = await context.queue(request.queue_url)
     what = _parse_change(request.change)
     context.access.authorize(context.caller, by_id.PERMISSION_OF[what], queue)
+    if what is by_id.Change.HASTEN and context.caller.policy:
+        context.access.authorize(context.caller, "ChangeMessageVisibility", queue)
     wanted = list(dict.fromkeys(request.message_ids))
     if not 1 <= len(wanted) <= by_id.IDS_MAX:
         raise InvalidParameterValue.of(len(wanted), "MessageIds", f"Must be 1 to {by_id.IDS_MAX} ids.")

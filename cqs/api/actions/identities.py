@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any
 
+from cqs.api.access_check import Resources, explain_access, read_engine
 from cqs.api.context import Context
 from cqs.auth.accounts import Accounts, is_console_locked
 from cqs.errors import (
@@ -32,6 +33,7 @@ from cqs.util.net import parse_address
 class Administrator:
     accounts: Accounts
     account: str
+    resources: Resources
 
     def manages(self, account: str) -> bool:
         return self.account in (account, self.accounts.home)
@@ -43,12 +45,27 @@ async def list_users(admin: Administrator, request: shapes.ListUsersRequest) -> 
 
 
 async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shapes.UserResult:
-    account = request.account or admin.account
-    if not admin.manages(account):
-        raise AccessDenied(f"You may add users only to your own account ({admin.account}).")
+    account = _choose_account(admin, request.account)
     await _check_password(admin, request.password)
     user = await admin.accounts.add_user(request.user_name, account, _parse_role(request.role), request.password)
     return shapes.UserResult(user=_to_entry(user, []))
+
+
+async def add_restricted_user(admin: Administrator, request: shapes.AddRestrictedUserRequest) -> shapes.UserResult:
+    account, role = _choose_account(admin, request.account), _parse_role(request.role)
+    user = await admin.accounts.add_user(request.user_name, account, role, policy=request.policy)
+    return shapes.UserResult(user=_to_entry(user, []))
+
+
+async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.set_policy(request.user_name, request.policy)
+    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+
+
+async def check_access(admin: Administrator, request: shapes.CheckAccessRequest) -> shapes.CheckAccessResult:
+    user, accounts = await _find_user(admin, request.user_name), admin.accounts
+    return await explain_access(admin.resources, user, request, accounts.home, accounts.clock.now_ms())
 
 
 async def set_password(admin: Administrator, request: shapes.SetPasswordRequest) -> shapes.UserResult:
@@ -101,6 +118,7 @@ async def reseal_keys(admin: Administrator, request: shapes.ResealKeysRequest) -
 Act = Callable[[Administrator, Any], Awaitable[Shape | None]]
 ALL: tuple[Act, ...] = (
     *(list_users, add_user, set_password, set_role, set_user_enabled, drop_user),
+    *(add_restricted_user, set_user_policy, check_access),
     *(add_key, set_key_enabled, drop_key, reseal_keys),
 )
 
@@ -121,10 +139,11 @@ def for_requests(act: Act) -> Callable[[Context, Shape], Awaitable[Shape | None]
                 f"{context.action} carries a secret, so it needs HTTPS or a call from the server's own machine. A "
                 "proxy that ends TLS must be listed in the setting trusted_proxies."
             )
-        if act is not list_users:
+        if act not in (list_users, check_access):
             accounts = await accounts.admit(context.caller.account)
+        resources = read_engine(context.engine, context.access.mode)
         try:
-            return await act(Administrator(accounts, context.caller.account), request)
+            return await act(Administrator(accounts, context.caller.account, resources), request)
         except NoSuchIdentity as error:
             raise ResourceNotFound(str(error)) from error
         except IdentityError as error:
@@ -148,6 +167,12 @@ async def _check_password(admin: Administrator, password: str) -> None:
     """The first password opens the console to the network, and closes it to whoever has none."""
     if password and not admin.manages(admin.accounts.home) and not is_console_locked(await admin.accounts.identities()):
         raise AccessDenied("Only an administrator of the server's own account may set the first console password.")
+
+
+def _choose_account(admin: Administrator, wanted: str) -> str:
+    if wanted and not admin.manages(wanted):
+        raise AccessDenied(f"You may add users only to your own account ({admin.account}).")
+    return wanted or admin.account
 
 
 def _parse_role(name: str) -> Role:
@@ -191,4 +216,5 @@ def _to_entry(user: User, keys: list[shapes.KeyEntry]) -> shapes.UserEntry:
         has_password=bool(user.password_hash),
         created_at=user.created_ms,
         keys=keys,
+        policy=user.policy,
     )

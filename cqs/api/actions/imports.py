@@ -10,6 +10,7 @@ from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import parse_attributes
 from cqs.api.actions.sns.kept import find_recovery
 from cqs.api.context import Context
+from cqs.auth.restrictions import authorize_identity
 from cqs.errors import BatchRequestTooLong, InvalidParameterValue, SqsError
 from cqs.queue import Queue, name_of_arn
 from cqs.service import import_checkpoints
@@ -113,3 +114,5 @@ def _check_source(context: Context, queue: Queue, arn: str) -> None:
         raise InvalidParameterValue.of(arn[:200], "DeadLetterQueueSourceArn", "Must be a queue of the same account.")
     if (source := context.engine.registry.get(name)) is not None:
         context.access.authorize(context.caller, "SendMessage", source)
+    else:
+        authorize_identity(context.caller, "SendMessage", arn)

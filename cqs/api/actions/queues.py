@@ -8,10 +8,11 @@ import structlog
 from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
 from cqs.api.context import Context
+from cqs.auth.restrictions import authorize_policy
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, MissingParameter
 from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
-from cqs.queue import QueueName
+from cqs.queue import Queue, QueueName, Redrive
 from cqs.service import counts as counting
 from cqs.service import queues
 from cqs.service.queue_rules import FIFO_SUFFIX
@@ -39,6 +40,10 @@ _log = structlog.get_logger("cqs.api")
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
     changes = _parse_changes(context, _select_known(context, request))
+    if context.caller.policy:
+        planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
+        context.access.authorize(context.caller, context.action, planned)
+        await _authorize_changes(context, planned, changes)
     queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
@@ -84,7 +89,10 @@ async def set_queue_attributes(context: Context, request: SetQueueAttributesRequ
     queue = await context.queue(request.queue_url)
     if not request.attributes:
         raise MissingParameter.named("Attribute.Name")
-    await queues.change_settings(context.engine, queue, _parse_changes(context, request.attributes))
+    changes = _parse_changes(context, request.attributes)
+    if context.caller.policy:
+        await _authorize_changes(context, await context.engine.coherence.registry_sync.reread(queue), changes)
+    await queues.change_settings(context.engine, queue, changes)
 
 
 async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
@@ -93,6 +101,16 @@ async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
 
 async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
     await queues.delete(context.engine, await context.queue(request.queue_url))
+
+
+async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, object]) -> None:
+    """For a restricted user. A redrive policy moves messages, so it takes the right to move them by hand."""
+    if "policy" in changes:
+        authorize_policy(context.caller, queue.arn, queue.settings.policy, str(changes["policy"]))
+    redrive = changes.get("redrive")
+    if isinstance(redrive, Redrive) and redrive != queue.settings.redrive:
+        context.access.authorize(context.caller, "PopMessages", queue)
+        await context.authorize_named("SendMessage", redrive.target_arn)
 
 
 def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, AttributeValue]:

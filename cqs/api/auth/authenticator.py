@@ -20,7 +20,7 @@ from cqs.action_table import ACTIONS
 from cqs.api.auth.access import Access, OpenAccess
 from cqs.api.auth.sigv4 import Credentials, Verifier
 from cqs.api.request import Head, Request
-from cqs.auth.authorize import authorize_account, authorize_queue, authorize_server
+from cqs.auth.authorize import authorize_account, authorize_own_queue, authorize_queue, authorize_server
 from cqs.clock import Clock
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
 from cqs.identity import DEFAULT_ACCOUNT, Caller, Circumstances
@@ -33,13 +33,13 @@ Route = tuple[object, ...]
 
 
 class DecisionCache:
-    """The decisions of enforced mode for the current second, so that a repeated call costs one lookup.
+    """The decisions that took a policy, for the current second, so that a repeated call costs one lookup.
 
         route     key, address, TLS, user agent, referer, X-Forwarded-*  →  the caller with its circumstances
         decision  that caller, action, the queue as it is now            →  allowed
 
     A decision depends on nothing else, and callers and queues are immutable: setting a policy creates a new `Queue`,
-    changing a key or role a new `Caller`. Neither matches an entry of its predecessor, so the cache needs no
+    changing a key or user a new `Caller`. Neither matches an entry of its predecessor, so the cache needs no
     invalidation. Policies measure time in whole seconds, so all entries are dropped when the second ends. Denials are
     not cached.
 
@@ -109,21 +109,37 @@ class Proxies:
         scheme = head.get(_SCHEME)
         return None if scheme is None else scheme.partition(b",")[0].strip().lower() == b"https"
 
+    def read_circumstances(self, request: Request, head: Head, at_s: int) -> Circumstances:
+        is_secure = self.is_secure(request, head)
+        return Circumstances(
+            now_ms=at_s * 1_000,
+            source_ip=self.source_ip(request, head),
+            is_secure=request.is_secure if is_secure is None else is_secure,
+            user_agent=_text(head.get(b"user-agent")),
+            referer=_text(head.get(b"referer")),
+        )
+
     def _is_listed(self, peer: str) -> bool:
         return is_trusted(parse_address(peer), self._networks)
 
 
 class SignedAccess:
-    """Authenticates the user whose enabled key signed the request, and limits the user to their own account."""
+    """Authenticates the user whose enabled key signed the request, and limits the user to their own account and to what
+    their policy allows. Only a caller with a policy needs its circumstances."""
 
     mode = Mode.SIGNED
 
-    def __init__(self, verifier: Verifier, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT) -> None:
+    def __init__(
+        self, verifier: Verifier, clock: Clock, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT
+    ) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
         self._verifiers: dict[str, Verifier] = {}
+        self._clock = clock
         self._proxies = proxies or Proxies()
         self._home = home
+        self._decisions = DecisionCache()
+        self._is_enforced = self.mode is Mode.ENFORCED
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         """Raises what `Verifier.verify` raises, and ServiceUnavailable while access keys can't be checked."""
@@ -131,7 +147,18 @@ class SignedAccess:
         verifier = self._verifiers.get(signing_name)
         if verifier is None:
             verifier = self._verifiers[signing_name] = self._verifier.copy_for(signing_name)
-        return verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
+        base = verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
+        if not (self._is_enforced or base.policy):
+            return base
+        at_s = self._clock.now_ms() // 1_000
+        self._decisions.advance(at_s)
+        forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
+        route = base.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), forwarded
+        caller = self._decisions.caller(base, route)
+        if caller is None:
+            caller = msgspec.structs.replace(base, circumstances=self._proxies.read_circumstances(request, head, at_s))
+            self._decisions.add_caller(base, route, caller)
+        return caller
 
     def renewed(self, caller: Caller) -> Caller:
         present = self._verifier.present(caller.key_id).caller
@@ -141,7 +168,10 @@ class SignedAccess:
             caller.secret_tag,
         ):
             raise InvalidClientTokenId
-        return caller if present.role is caller.role else msgspec.structs.replace(caller, role=present.role)
+        if not (self._is_enforced or present.policy):
+            return present
+        now = msgspec.structs.replace(caller.circumstances, now_ms=self._clock.now_ms() // 1_000 * 1_000)
+        return msgspec.structs.replace(present, circumstances=now)
 
     def authorize_call(self, caller: Caller, action: str) -> None:
         authorize_account(caller, action)
@@ -154,7 +184,11 @@ class SignedAccess:
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         if caller.account != queue.account:
             raise QueueDoesNotExist
-        authorize_account(caller, action)
+        if not caller.policy:
+            authorize_account(caller, action)
+        elif not self._decisions.is_allowed(caller, action, queue):
+            authorize_own_queue(caller, action, queue)
+            self._decisions.add_allowed(caller, action, queue)
 
 
 class EnforcedAccess(SignedAccess):
@@ -162,43 +196,10 @@ class EnforcedAccess(SignedAccess):
 
     mode = Mode.ENFORCED
 
-    def __init__(
-        self, verifier: Verifier, clock: Clock, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT
-    ) -> None:
-        super().__init__(verifier, proxies, home)
-        self._clock = clock
-        self._decisions = DecisionCache()
-
-    def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
-        base = super().authenticate(request, head, signing_name)
-        at_s = self._clock.now_ms() // 1_000
-        self._decisions.advance(at_s)
-        forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
-        route = base.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), forwarded
-        caller = self._decisions.caller(base, route)
-        if caller is None:
-            caller = msgspec.structs.replace(base, circumstances=self._circumstances(request, head, at_s))
-            self._decisions.add_caller(base, route, caller)
-        return caller
-
-    def renewed(self, caller: Caller) -> Caller:
-        now = msgspec.structs.replace(caller.circumstances, now_ms=self._clock.now_ms() // 1_000 * 1_000)
-        return msgspec.structs.replace(super().renewed(caller), circumstances=now)
-
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         if not self._decisions.is_allowed(caller, action, queue):
             authorize_queue(caller, action, queue)
             self._decisions.add_allowed(caller, action, queue)
-
-    def _circumstances(self, request: Request, head: Head, at_s: int) -> Circumstances:
-        is_secure = self._proxies.is_secure(request, head)
-        return Circumstances(
-            now_ms=at_s * 1_000,
-            source_ip=self._proxies.source_ip(request, head),
-            is_secure=request.is_secure if is_secure is None else is_secure,
-            user_agent=_text(head.get(b"user-agent")),
-            referer=_text(head.get(b"referer")),
-        )
 
 
 def build_access(
@@ -217,7 +218,7 @@ def build_access(
         return OpenAccess(default_account)
     verifier = Verifier(credentials, clock, region=region, is_verbose=is_verbose)
     if mode is Mode.SIGNED:
-        return SignedAccess(verifier, Proxies(proxies), default_account)
+        return SignedAccess(verifier, clock, Proxies(proxies), default_account)
     return EnforcedAccess(verifier, clock, Proxies(proxies), default_account)
 
 

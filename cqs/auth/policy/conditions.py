@@ -57,7 +57,7 @@ class Key:
 
     name: str
     kinds: frozenset[Kind]
-    value_of: Callable[[Caller], str | None]
+    value_of: Callable[[Caller], str | None] = field(compare=False)
 
 
 def _key(name: str, kinds: set[Kind], value_of: Callable[[Caller], str | None]) -> tuple[str, Key]:

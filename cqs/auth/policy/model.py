@@ -87,6 +87,12 @@ class Policy:
 
     def verdict(self, caller: Caller, permission: str, resource: str) -> Verdict:
         """The verdict on the caller performing `permission` ("SendMessage") on what has the ARN `resource`."""
+        applying = [one.is_allow for one in self.list_applying(caller, permission, resource)]
+        if not applying:
+            return Verdict.SILENT
+        return Verdict.ALLOWED if all(applying) else Verdict.DENIED
+
+    def list_applying(self, caller: Caller, permission: str, resource: str) -> list[Statement]:
         call = permission, resource, caller.account, caller.user
         matching = self._matching.get(call)
         if matching is None:
@@ -94,10 +100,7 @@ class Policy:
                 self._matching.clear()
             matching = tuple([one for one in self.statements if one.matches(caller, permission, resource)])
             self._matching[call] = matching
-        applying = [one.is_allow for one in matching if one.is_met(caller)]
-        if not applying:
-            return Verdict.SILENT
-        return Verdict.ALLOWED if all(applying) else Verdict.DENIED
+        return [one for one in matching if one.is_met(caller)]
 
     def allows_something_to(self, caller: Caller) -> bool:
         """Whether an Allow names the caller, who may then be told that the queue exists."""

@@ -28,7 +28,7 @@ _ACCOUNT = re.compile(r"[0-9]{12}|[0-9]{4}-[0-9]{4}-[0-9]{4}")
 _ARN = re.compile(r"arn:aws[a-z-]*:(iam|sts)::([0-9a-z]+):(root|(user|role|assumed-role|federated-user)/[^*?]+)")
 _UNIQUE_ID = re.compile(r"A[A-Z0-9]{15,127}")
 _RESOURCE = re.compile(r"\*|arn:[!-~]+")
-_EVERYBODY, _EVERYTHING = Principal(is_everybody=True), Glob("*")
+EVERYBODY, _EVERYTHING = Principal(is_everybody=True), Glob("*")
 
 Json = dict[str, object]
 T = TypeVar("T")
@@ -39,7 +39,7 @@ def read(text: str) -> Policy:
     if len(text.encode("utf-8", "surrogatepass")) > limits.POLICY_SIZE_MAX:
         raise OverLimit(f"Submitted policy is over max allowed size of {limits.POLICY_SIZE_MAX} bytes.")
     try:
-        version, statements = _decode(text)
+        version, statements = decode(text)
         _check_quotas(statements)
         return _policy(version, statements)
     except ValueError as error:
@@ -48,19 +48,19 @@ def read(text: str) -> Policy:
 
 def check_grammar(text: str) -> None:
     """As `read`, without SQS's quotas. Raises ValueError with the reason."""
-    _policy(*_decode(text))
+    _policy(*decode(text))
 
 
 @lru_cache(maxsize=1_024)
 def read_stored(text: str) -> Policy | None:
     """The policy of an existing queue, cached, whatever the quotas; None if it can't be parsed."""
     try:
-        return _policy(*_decode(text))
+        return _policy(*decode(text))
     except ValueError:
         return None
 
 
-def _decode(text: str) -> tuple[object, list[Json]]:
+def decode(text: str) -> tuple[object, list[Json]]:
     """The version and the statements."""
     try:
         value: object = json.loads(text, object_pairs_hook=_without_repeats, parse_constant=_refuse_constant)
@@ -87,19 +87,19 @@ def _check_quotas(statements: list[Json]) -> None:
     check(len(statements), "statement", limits.POLICY_STATEMENTS_MAX, "the submitted policy")
     for raw in statements:
         check(len(set(_list_principals(raw))), "principal", limits.POLICY_PRINCIPALS_MAX)
-        check(len(_texts(_member(raw, "Action"), "Action")), "action", limits.PERMISSION_ACTIONS_MAX)
-        check(len(_list_conditions(raw)), "condition", limits.POLICY_CONDITIONS_MAX)
+        check(len(list_texts(get_member(raw, "Action"), "Action")), "action", limits.PERMISSION_ACTIONS_MAX)
+        check(len(list_conditions(raw)), "condition", limits.POLICY_CONDITIONS_MAX)
 
 
 def _policy(version: object, raw: list[Json]) -> Policy:
-    statements = [_statement(one, is_with_variables=version == VERSIONS[0]) for one in raw]
+    statements = [parse_statement(one, is_with_variables=version == VERSIONS[0]) for one in raw]
     sids = [one.sid for one in statements if one.sid]
     if len(sids) != len(set(sids)):
         raise ValueError("two statements have the same Sid")
     return Policy(tuple(statements))
 
 
-def _statement(raw: Json, *, is_with_variables: bool) -> Statement:
+def parse_statement(raw: Json, *, is_with_variables: bool) -> Statement:
     sid, effect = raw.get("Sid", ""), raw.get("Effect")
     if not isinstance(sid, str):
         raise ValueError("Sid is not a string")
@@ -112,11 +112,13 @@ def _statement(raw: Json, *, is_with_variables: bool) -> Statement:
         is_wide = is_allow is (f"Not{name}" in raw)
         return tuple([one or everything for one in listed or [None] if one or is_wide])
 
-    principals = resolve("Principal", [_principal(*named) for named in _list_principals(raw)], _EVERYBODY)
-    actions = resolve("Action", [_action(text) for text in _texts(_member(raw, "Action"), "Action")], _EVERYTHING)
-    texts = _texts(_member(raw, "Resource"), "Resource")
+    principals = resolve("Principal", [_principal(*named) for named in _list_principals(raw)], EVERYBODY)
+    actions = resolve(
+        "Action", [_action(text) for text in list_texts(get_member(raw, "Action"), "Action")], _EVERYTHING
+    )
+    texts = list_texts(get_member(raw, "Resource"), "Resource")
     resources = resolve("Resource", [_resource(text, is_with_variables) for text in texts], _EVERYTHING)
-    conditions = [_condition(*one, is_with_variables) for one in _list_conditions(raw)]
+    conditions = [_condition(*one, is_with_variables) for one in list_conditions(raw)]
     # IAM supports NotPrincipal only in a Deny: an Allow would let in everybody else.
     if is_allow and ("NotPrincipal" in raw or None in conditions or not actions or not resources):
         return Statement(is_allow=True, principals=(), actions=(), resources=(), sid=sid)
@@ -133,7 +135,7 @@ def _statement(raw: Json, *, is_with_variables: bool) -> Statement:
     )
 
 
-def _member(raw: Json, name: str) -> object:
+def get_member(raw: Json, name: str) -> object:
     """The member of that name or its negation; None if there is neither."""
     if name in raw and f"Not{name}" in raw:
         raise ValueError(f"a statement can't have both {name} and Not{name}")
@@ -142,11 +144,11 @@ def _member(raw: Json, name: str) -> object:
 
 def _list_principals(raw: Json) -> list[tuple[str, str]]:
     """Kind and name of each."""
-    value = _member(raw, "Principal")
+    value = get_member(raw, "Principal")
     if value is None:
         return []
     kinds = _object({"AWS": "*"} if value == "*" else value, "Principal", _PRINCIPAL_KINDS)
-    return [(kind, text) for kind, texts in kinds.items() for text in _texts(texts, f"Principal {kind}")]
+    return [(kind, text) for kind, texts in kinds.items() for text in list_texts(texts, f"Principal {kind}")]
 
 
 def _principal(kind: str, text: str) -> Principal | None:
@@ -155,7 +157,7 @@ def _principal(kind: str, text: str) -> Principal | None:
     if kind == "CanonicalUser" or _UNIQUE_ID.fullmatch(text):
         return None
     if text == "*":
-        return _EVERYBODY
+        return EVERYBODY
     if _ACCOUNT.fullmatch(text):
         return Principal(account=text.replace("-", ""))
     arn = _ARN.fullmatch(text)
@@ -176,11 +178,11 @@ def _resource(text: str, is_with_variables: bool) -> Glob | None:
     return Glob(text) if _RESOURCE.fullmatch(text) and not (is_with_variables and "${" in text) else None
 
 
-def _list_conditions(raw: Json) -> list[tuple[str, str, list[str]]]:
+def list_conditions(raw: Json) -> list[tuple[str, str, list[str]]]:
     """Operator, key and values of each."""
     value = raw.get("Condition")
     return [
-        (operator, key, _texts(values, f"{operator} on {key}"))
+        (operator, key, list_texts(values, f"{operator} on {key}"))
         for operator, pairs in _object({} if value is None else value, "Condition", None).items()
         for key, values in _object(pairs, operator, None).items()
     ]
@@ -207,7 +209,7 @@ def _as_list(value: object) -> list[object]:
     return value if isinstance(value, list) else [value]
 
 
-def _texts(value: object, what: str) -> list[str]:
+def list_texts(value: object, what: str) -> list[str]:
     """A string or a list of strings; numbers and booleans are converted."""
     listed = _as_list(value)
     if not all(isinstance(one, str | int | float) for one in listed):

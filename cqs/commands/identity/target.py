@@ -123,6 +123,7 @@ class _Data:
         return msgspec.convert(asyncio.run(self._perform(request)), result)
 
     async def _perform(self, request: Shape) -> dict[str, Any]:
+        from cqs.api.access_check import read_backend
         from cqs.runtime import admin_socket
         from cqs.runtime.backends import build_backend
         from cqs.runtime.identities import check_new_secret, open_accounts
@@ -142,7 +143,10 @@ class _Data:
                         click.echo(
                             f"cqs: no master_key is given, so only a server with {folder} can use the key", err=True
                         )
-                return await admin_socket.perform(accounts, ChangeLog(folder / FOLDER, clock, log, table), call)
+                if getattr(request, "policy", "") and config.security.auth == "open":
+                    click.echo("cqs: a policy takes effect only on a server with auth signed or enforced", err=True)
+                change_log = ChangeLog(folder / FOLDER, clock, log, table)
+                return await admin_socket.perform(accounts, change_log, read_backend(backend, config), call)
         except DataInUse as error:
             answer = admin_socket.ask(folder, call)
             if answer is None:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import sys
+from typing import BinaryIO
+
 import click
 
+from cqs.auth.policy.identity import SHORT_FORMS, compose
 from cqs.commands.identity.identity_command import (
     WHERE,
+    Change,
     IdentitySession,
     cells,
     confirmed_password,
@@ -16,6 +22,7 @@ from cqs.commands.server_command import confirmed
 from cqs.identity import Role
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Output, Shape
+from cqs.util.text import decode_text
 
 
 class _RoleName(click.Choice[str]):
@@ -31,20 +38,54 @@ class _RoleName(click.Choice[str]):
 _ROLES = _RoleName()
 
 
+def _policy_options(function: Change) -> Change:
+    for form, text in reversed(SHORT_FORMS.items()):
+        function = click.option(
+            f"--{form}", multiple=True, metavar="NAME", help=f"{text} Repeatable; * and ? are wildcards."
+        )(function)
+    text = "An IAM policy document; - is standard input. Repeatable."
+    return click.option("--policy", "files", multiple=True, type=click.File("rb"), metavar="FILE", help=text)(function)
+
+
+def _compose(files: tuple[BinaryIO, ...], names: dict[str, tuple[str, ...]]) -> str:
+    return compose([decode_text(file.read(), "--policy") for file in files], names)
+
+
 @click.group(help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")
 def command() -> None:
     pass
 
 
-@identity_command(command, "add", "Create a user. Without a password it can't log in to the console.", is_first=True)
+@identity_command(
+    command,
+    "add",
+    "Create a user. Without a password it can't log in to the console. "
+    "With --policy, --send or the like, its keys can do only that.",
+    is_first=True,
+)
 @click.argument("name")
 @click.option("--account", metavar="ID", help="Twelve digits; created if new. [default: the server's own]")
 @click.option("--role", type=_ROLES, default="operator", show_default=True)
 @click.option("--password", "is_asked", is_flag=True, help="Ask for a password.")
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read a password from standard input.")
+@_policy_options
 def add(
-    session: IdentitySession, name: str, account: str | None, role: str, is_asked: bool, is_from_input: bool
+    session: IdentitySession,
+    name: str,
+    account: str | None,
+    role: str,
+    is_asked: bool,
+    is_from_input: bool,
+    files: tuple[BinaryIO, ...],
+    **names: tuple[str, ...],
 ) -> None:
+    if policy := _compose(files, names):
+        if is_asked or is_from_input:
+            raise click.UsageError("a user with a policy can't log in to the console; leave out the password")
+        _change(
+            session, shapes.AddRestrictedUserRequest(user_name=name, role=role, account=account or "", policy=policy)
+        )
+        return
     password = confirmed_password(is_from_input) if is_asked or is_from_input else ""
     _change(session, shapes.AddUserRequest(user_name=name, role=role, account=account or "", password=password))
 
@@ -92,6 +133,47 @@ def change_role(session: IdentitySession, name: str, role: str) -> None:
     _change(session, shapes.SetRoleRequest(user_name=name, role=role))
 
 
+@identity_command(command, "policy", "Show a user's policy, or replace it as a whole by what the options say.")
+@click.argument("name")
+@_policy_options
+@click.option("--remove", is_flag=True, help="Remove the policy: only its role restricts the user then.")
+def change_policy(
+    session: IdentitySession, name: str, remove: bool, files: tuple[BinaryIO, ...], **names: tuple[str, ...]
+) -> None:
+    policy = _compose(files, names)
+    if policy and remove:
+        raise click.UsageError("--remove goes with no other policy")
+    if policy or remove:
+        _change(session, shapes.SetUserPolicyRequest(user_name=name, policy=policy))
+        return
+    (user,) = session.call(shapes.ListUsersRequest(user_name=name), shapes.ListUsersResult).users
+    document = json.loads(user.policy or "null")
+    session.report(document, json.dumps(document, indent=2) if document else f"{name} has no policy.")
+
+
+@identity_command(
+    command,
+    "can",
+    "Say whether a user may perform an action on a queue or topic, and why. "
+    "RESOURCE is a name, an ARN or *. Exits with 1 if it may not.",
+)
+@click.argument("name")
+@click.argument("action")
+@click.argument("resource")
+@click.option("--source-ip", default="", metavar="ADDRESS", help="Where the call would come from, for conditions.")
+@click.option("--no-tls", is_flag=True, help="The call would come over plain HTTP.")
+def can(session: IdentitySession, name: str, action: str, resource: str, source_ip: str, no_tls: bool) -> None:
+    question = shapes.CheckAccessRequest(
+        user_name=name, action=action, resource=resource, source_ip=source_ip, secure_transport=not no_tls
+    )
+    answer = session.call(question, shapes.CheckAccessResult)
+    session.report(
+        {"allowed": answer.allowed, "reason": answer.reason}, f"{'Yes' if answer.allowed else 'No'}. {answer.reason}"
+    )
+    if not answer.allowed:
+        sys.exit(1)
+
+
 def _change(session: IdentitySession, request: Shape) -> None:
     shown = _shown(session.call(request, shapes.UserResult).user)
     session.show(shown, list(shown), [cells(shown)])
@@ -107,4 +189,5 @@ def _shown(user: shapes.UserEntry) -> dict[str, object]:
         "keys": [key.key_id for key in user.keys],
         "created": moment(user.created_at),
         "id": user.user_id,
+        "policy": bool(user.policy),
     }

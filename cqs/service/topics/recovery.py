@@ -17,6 +17,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cqs import limits
+from cqs.auth.restrictions import authorize_identity
 from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
 from cqs.coherence.paths.shard_router import split_by_shard
@@ -196,6 +197,8 @@ class Recovery:
         target = await self._read_queue(self.subscription.endpoint) if self.subscription.is_queue else None
         if target is not None:
             self.authorize(permission, target)
+        elif self.subscription.is_queue:
+            authorize_identity(self.caller, permission, self.subscription.endpoint)
         return target
 
     async def _find_kept(self) -> Queue | None:

@@ -12,6 +12,7 @@ from cqs.action_table import ACTIONS
 from cqs.api import operations
 from cqs.api.auth.authenticator import Mode
 from cqs.auth.encryption import Cipher
+from cqs.auth.policy.identity import compose
 from cqs.changes.log import ChangeQuery
 from cqs.cluster import server_changes
 from cqs.errors import OutcomeUnknown
@@ -128,6 +129,8 @@ async def change_users(root):
     await root.sqs("AddUser", f"ann created, account={OURS}, role=operator", UserName="ann", Password="hush-password")
     await root.sqs("SetPassword", "ann new password", UserName="ann", Password="hush-password-2")
     await root.twice("sqs", "SetRole", "role=read_only (was operator)", UserName="ann", Role="read_only")
+    await root.sqs("AddRestrictedUser", "sqs:SendMessage", UserName="shop", Policy=compose([], {"send": ["orders"]}))
+    await root.twice("sqs", "SetUserPolicy", "shop no policy", UserName="shop", Policy="")
     await root.twice("sqs", "SetUserEnabled", "ann disabled", UserName="ann", Enabled=False)
     await root.sqs("AddKey", "ann key AKIAANN: created", UserName="ann", KeyId="AKIAANN", Secret="hush")
     await root.twice("sqs", "SetKeyEnabled", "key AKIAANN: disabled", KeyId="AKIAANN", Enabled=False)

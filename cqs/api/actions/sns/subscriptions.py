@@ -9,6 +9,7 @@ from contextlib import suppress
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.auth.access import read_key
 from cqs.api.context import Context
+from cqs.auth.restrictions import is_allowed
 from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
 from cqs.identity import Mode, Role
@@ -23,7 +24,7 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
     new = subscriptions.draft(
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
     )
-    _authorize_queues(context, new)
+    await _authorize_queues(context, new)
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     is_told = request.return_subscription_arn or not subscription.is_pending
@@ -82,6 +83,7 @@ async def get_subscription_attributes(
     """A webhook's password is only for those who could have set it."""
     (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
     is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
+    is_owner = is_owner and is_allowed(caller, "Subscribe", topic.arn)
     password = await passwords.read(context.engine.sealer, subscription) if is_owner else None
     attributes = {
         "RawMessageDelivery": "false",
@@ -105,7 +107,7 @@ async def get_subscription_attributes(
 async def set_subscription_attributes(context: Context, request: shapes.SetSubscriptionAttributesInput) -> None:
     topic, subscription = await _find(context, request.subscription_arn)
     changes = {request.attribute_name: request.attribute_value}
-    _authorize_queues(context, rules.change_subscription(topic, subscription, changes))
+    await _authorize_queues(context, rules.change_subscription(topic, subscription, changes))
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)
 
 
@@ -130,9 +132,11 @@ async def _find(context: Context, arn: str, *, may_be_cancelled: bool = False) -
     return topic, subscription
 
 
-def _authorize_queues(context: Context, subscription: Subscription) -> None:
+async def _authorize_queues(context: Context, subscription: Subscription) -> None:
+    """A restricted user may lead messages only to where it may send them."""
     for arn in subscription.queue_arns:
         authorize_endpoint(context.access.mode, context.caller, context.action, arn)
+        await context.authorize_named("SendMessage", arn)
 
 
 def _list(found: Iterable[tuple[Topic, Subscription]], token: str) -> shapes.ListSubscriptionsResponse:

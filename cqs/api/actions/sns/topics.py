@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
+from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
 from cqs.service.topics import permissions, rules, topics
@@ -18,6 +19,12 @@ async def create_topic(context: Context, request: shapes.CreateTopicInput) -> sh
     authorize_role(context.access.mode, context.caller, context.action)
     key = TopicName(context.caller.account, request.name)
     attributes = {"DataProtectionPolicy": request.data_protection_policy, **request.attributes}
+    if context.caller.policy:
+        existing = await topics.find(context.engine, key)
+        arn = existing.arn if existing else context.build_arn("sns", key.name)
+        authorize_identity(context.caller, context.action, arn)
+        if existing is None:
+            authorize_policy(context.caller, arn, "", attributes.get("Policy", ""))
     topic = await topics.create(context.engine, key, attributes, _parse_tags(request.tags), context.read_region())
     return shapes.CreateTopicResponse(topic_arn=topic.arn)
 
@@ -59,6 +66,8 @@ async def set_topic_attributes(context: Context, request: shapes.SetTopicAttribu
     topic = (await find_topic(context, request.topic_arn)).topic
     if request.attribute_name == "FifoTopic":
         raise InvalidSnsAttributeName("FifoTopic", rules.FIFO_RULE)
+    if request.attribute_name == "Policy":
+        authorize_policy(context.caller, topic.arn, permissions.read_policy(topic), request.attribute_value)
     await topics.set_attributes(context.engine, topic, {request.attribute_name: request.attribute_value})
 
 
@@ -81,11 +90,14 @@ async def list_tags_for_resource(
 
 async def add_permission(context: Context, request: shapes.AddPermissionInput) -> None:
     topic = (await find_topic(context, request.topic_arn)).topic
+    authorize_adding(context.caller, topic.arn, request.action_name)
     await permissions.add(context.engine, topic, request.label, request.aws_account_id, request.action_name)
 
 
 async def remove_permission(context: Context, request: shapes.RemovePermissionInput) -> None:
-    await permissions.remove(context.engine, (await find_topic(context, request.topic_arn)).topic, request.label)
+    topic = (await find_topic(context, request.topic_arn)).topic
+    authorize_removing(context.caller, topic.arn, permissions.read_policy(topic), request.label)
+    await permissions.remove(context.engine, topic, request.label)
 
 
 async def _find_resource(context: Context, arn: str) -> Topic:

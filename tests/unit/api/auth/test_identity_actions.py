@@ -11,6 +11,7 @@ from cqs.api.actions import identities
 from cqs.api.auth.authenticator import Mode, Proxies
 from cqs.api.operations import name_action
 from cqs.auth import users_sync
+from cqs.auth.policy.identity import compose
 from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser
 from cqs.errors import InvalidClientTokenId
 from cqs.identity import Role
@@ -22,6 +23,9 @@ CALLS = {
     "AddUser": {"UserName": "new", "Account": OURS},
     "SetPassword": {"UserName": "alice", "Password": "a long password"},
     "SetRole": {"UserName": "alice", "Role": "read_only"},
+    "AddRestrictedUser": {"UserName": "new", "Account": OURS, "Policy": compose([], {"send": ["orders"]})},
+    "SetUserPolicy": {"UserName": "alice", "Policy": compose([], {"send": ["orders"]})},
+    "CheckAccess": {"UserName": "alice", "Action": "SendMessage", "Resource": "orders"},
     "SetUserEnabled": {"UserName": "alice", "Enabled": False},
     "DropUser": {"UserName": "alice"},
     "AddKey": {"UserName": "alice"},
@@ -49,7 +53,11 @@ async def test_only_an_administrator_of_the_account_may(mode, action):
 
     for user in ("alice", "probe", "bob"):
         assert said(await world.call(user, action, **CALLS[action]))[1] == "AccessDeniedException"
-    hidden = "AccessDeniedException" if action in ("AddUser", "ResealKeys") else "ResourceNotFoundException"
+    hidden = (
+        "AccessDeniedException"
+        if action in ("AddUser", "AddRestrictedUser", "ResealKeys")
+        else "ResourceNotFoundException"
+    )
     assert said(await world.call("stranger", action, **CALLS[action]))[1] == hidden
     assert await world.auth.accounts.identities() == before
     members(await world.call("root", action, **CALLS[action]))

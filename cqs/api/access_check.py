@@ -1,0 +1,131 @@
+"""CheckAccess: whether a user may perform an action on a queue or topic, and why, by the functions that decide calls.
+
+It judges the main resource only, so a call that names a second queue takes a second question.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from cqs.action_table import ACTIONS, SNS, UNRESTRICTED, Action, list_needed
+from cqs.auth import authorize, restrictions, topics
+from cqs.config import Config
+from cqs.errors import AccessDenied, IdentityError, QueueDoesNotExist
+from cqs.identity import Caller, Circumstances, Mode, Role
+from cqs.queue import Queue, QueueName
+from cqs.service.engine import Engine
+from cqs.service.topics.topics import find as find_topic
+from cqs.shapes.identities import CheckAccessRequest, CheckAccessResult, UserEntry
+from cqs.store.backend import Backend
+from cqs.topic import Topic, TopicName
+from cqs.util.net import parse_address
+
+_RESOURCE = re.compile(r"(?:arn:aws:(sqs|sns):([a-z0-9-]+):([0-9]{12}):)?([A-Za-z0-9_.-]{1,256}|\*)")
+_OPEN = ' That is with auth = "signed"; a server with auth = "open" checks nothing.'
+
+
+class Resources(NamedTuple):
+    """A server's queues and topics. `region`: that of new ones."""
+
+    mode: Mode
+    region: str
+    find_queue: Callable[[QueueName], Awaitable[Queue | None]]
+    find_topic: Callable[[TopicName], Awaitable[Topic | None]]
+
+
+def read_engine(engine: Engine, mode: Mode) -> Resources:
+    return Resources(
+        mode, engine.tuning.region, engine.coherence.registry_sync.read_current, lambda key: find_topic(engine, key)
+    )
+
+
+def read_backend(backend: Backend, config: Config) -> Resources:
+    """For a command."""
+
+    async def find_queue(key: QueueName) -> Queue | None:
+        return next((one for one in (await backend.read_catalog()).queues if one.key == key), None)
+
+    async def find(key: TopicName) -> Topic | None:
+        return next((one for one in (await backend.read_catalog()).topics if one.key == key), None)
+
+    return Resources(Mode(config.security.auth), str(config.behaviour.region), find_queue, find)
+
+
+async def explain_access(
+    resources: Resources, user: UserEntry, request: CheckAccessRequest, home: str, now_ms: int
+) -> CheckAccessResult:
+    """Raises IdentityError for a malformed question, StoreUnavailable."""
+    named = _RESOURCE.fullmatch(request.resource)
+    if named is None:
+        raise IdentityError(f"{request.resource[:100]!r} is neither the name nor the ARN of a queue or topic, nor *.")
+    if request.source_ip and parse_address(request.source_ip) is None:
+        raise IdentityError(f"{request.source_ip[:100]!r} is not an IP address.")
+    service, row = _find_action(request.action, named[1] or "")
+    caller = Caller(
+        account=user.account,
+        user=user.user_name,
+        user_id=user.user_id,
+        role=Role(user.role),
+        policy=user.policy,
+        circumstances=Circumstances(
+            now_ms=now_ms, source_ip=request.source_ip or None, is_secure=request.secure_transport
+        ),
+    )
+    name = "*" if row.resource == "account" and row.name != "GetNodeStatistics" else named[4]
+    arn = f"arn:aws:{service}:{named[2] or resources.region}:{named[3] or user.account}:{name}"
+    try:
+        if not user.enabled:
+            raise AccessDenied(f"{user.user_name} is disabled")
+        is_allowed, reason = True, await _explain(resources, caller, row, arn, home)
+    except AccessDenied as error:
+        is_allowed, reason = False, error.text
+    except QueueDoesNotExist:
+        is_allowed, reason = False, f"No policy in force lets {user.user_name} see this queue of another account"
+    return CheckAccessResult(allowed=is_allowed, reason=f"{reason}.{_OPEN if resources.mode is Mode.OPEN else ''}")
+
+
+def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
+    """The service of its resource, and its row."""
+    prefix, _, name = text.lower().rpartition(":")
+    rows = SNS if prefix == "sns" or (service_of_arn == "sns" and name in map(str.lower, SNS)) else ACTIONS
+    row = next((one for one in rows.values() if one.name.lower() == name), None)
+    if row is None or prefix not in ("", "sqs", "sns", "sts"):
+        raise IdentityError(f"{text[:100]!r} is no action; write one such as SendMessage or sns:Publish.")
+    service = "sns" if row is SNS.get(row.name) or row.resource == "subscription" else "sqs"
+    if service_of_arn not in ("", service):
+        raise IdentityError(f"{row.name} is not performed on a resource of {service_of_arn}.")
+    return service, row
+
+
+async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, home: str) -> str:
+    """Raises AccessDenied, QueueDoesNotExist."""
+    _, _, service, region, account, name = arn.split(":")
+    mode, policy = Mode.ENFORCED if resources.mode is Mode.ENFORCED else Mode.SIGNED, ""
+    by_role = f"The role {caller.role.value} allows {row.name}"
+    if row.resource == "server" or (row.name == "GetNodeStatistics" and name == "*"):
+        authorize.authorize_server(caller, row.name, home)
+    if row.name in UNRESTRICTED or not list_needed(row.name) or name == "*":
+        authorize.authorize_account(caller, row.name)
+    elif service == "sns":
+        topic = await resources.find_topic(TopicName(account, name))
+        topics.authorize(mode, caller, row.name, arn, topic)
+        if topic is not None:
+            arn, policy = topic.arn, "" if row.resource == "subscription" else topic.attributes.get("Policy", "")
+    else:
+        planned = Queue(account=account, name=name, region=region, uid=0, created_ms=0, modified_ms=0)
+        queue = await resources.find_queue(planned.key) or planned
+        arn, policy = queue.arn, queue.settings.policy
+        (authorize.authorize_queue if mode is Mode.ENFORCED else authorize.authorize_own_queue)(caller, row.name, queue)
+    if account != caller.account:
+        by_role += ", and so does the resource's policy"
+    if row.name in UNRESTRICTED:
+        return f"Every user may call {row.name}"
+    if not caller.policy:
+        return f"{by_role}; {caller.user} has no policy"
+    reasons = [
+        f"statement {number} of the user's policy allows {one}" if number else f"the resource's policy allows {one}"
+        for one, number in restrictions.explain(caller, row.name, arn, policy if mode is Mode.ENFORCED else "")
+    ]
+    return f"{by_role}, and {' and '.join(reasons)} on {arn}"

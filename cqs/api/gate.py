@@ -1,0 +1,56 @@
+"""Checks the main resource of a restricted user's call before its action runs, from the table of actions alone.
+
+So an action that forgets its own check gives nothing away, and one whose resource can't be found here is refused. A
+second queue or topic, such as a destination, is still for the action to check.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cqs.action_table import UNRESTRICTED, Action
+from cqs.api.actions.sns.lookup import find_topic
+from cqs.api.context import Context
+from cqs.auth.restrictions import authorize_identity, refuse
+from cqs.errors import InvalidParameter, NotFound
+from cqs.service.topics import rules, topics
+from cqs.shapes import move_tasks, peers, queues, transfer
+from cqs.shapes.shape import Shape
+from cqs.shapes.topics import CreateTopicInput
+
+_CHECKED_BY_ACTION = (
+    queues.CreateQueueRequest,
+    queues.GetQueueUrlRequest,
+    move_tasks.StartMessageMoveTaskRequest,
+    move_tasks.CancelMessageMoveTaskRequest,
+    move_tasks.ListMessageMoveTasksRequest,
+    peers.DescribeQueueRequest,
+    transfer.ContinueImportRequest,
+    transfer.ExportMessagesRequest,
+    CreateTopicInput,
+)
+"""These name their resource in a way of their own."""
+_TOPIC_MEMBERS = ("topic_arn", "target_arn", "resource_arn")
+_LISTS = {"ListQueues": "sqs", "ListTopics": "sns", "ListSubscriptions": "sns"}
+
+
+async def authorize_request(context: Context, row: Action, request: Shape) -> None:
+    """Raises AccessDenied, and what `Context.queue` raises. That a topic is missing or its ARN malformed is left to the
+    action to say."""
+    caller, url = context.caller, getattr(request, "queue_url", None)
+    topic_arn = next(filter(None, (getattr(request, name, None) for name in _TOPIC_MEMBERS)), None)
+    if row.resource in ("queue", "account") and url:
+        await context.queue(url)
+    elif row.resource == "topic" and topic_arn is not None:
+        with suppress(InvalidParameter, NotFound):
+            await find_topic(context, topic_arn)
+    elif row.resource == "subscription" and (arn := getattr(request, "subscription_arn", None)) is not None:
+        with suppress(InvalidParameter):
+            topic_arn = rules.parse_subscription_arn(arn)[0]
+            topic = await topics.find(context.engine, rules.parse_arn(topic_arn))
+            authorize_identity(caller, row.name, topic.arn if topic else topic_arn)
+    elif row.name in _LISTS:
+        authorize_identity(caller, row.name, context.build_arn(_LISTS[row.name], "*"))
+    elif not (row.name in UNRESTRICTED or isinstance(request, _CHECKED_BY_ACTION)):
+        everything = context.build_arn("sqs", "*")
+        raise refuse(caller, f"sqs:{row.name}", everything, "because no identity-based policy can allow it")

@@ -1,0 +1,159 @@
+"""A user's policy: IAM's identity-based documents, and the short forms that stand for one.
+
+It has the grammar of a queue's policy, without principals. Unlike that, it is refused if any part can't be evaluated or
+would have no effect. Statements about other services, such as S3, are kept, and match no call.
+
+A queue's or topic's name is unique in all regions, and its ARN keeps the region that it was created with. So a
+resource that takes rights away (Resource in a Deny, NotResource in an Allow) counts in every region.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+from cqs import worker_report
+from cqs.action_table import ACTIONS, AWS_ACTIONS, EXTENSIONS, list_needed
+from cqs.auth.policy import parser
+from cqs.auth.policy.conditions import KEYS, Glob, condition
+from cqs.auth.policy.model import Policy, Statement
+from cqs.errors import IdentityError
+
+SIZE_MAX = 10_240
+"""Characters without white space. After each change of any user, every server reads all policies."""
+SHORT_FORMS = {
+    "send": "Send to these queues.",
+    "receive": "Receive and delete messages of these queues.",
+    "create": "Create these queues.",
+    "publish": "Publish to these topics.",
+    "work": "Run `cqs work` on these pools.",
+}
+_FINDING = ("sqs:GetQueueUrl", "sqs:GetQueueAttributes", "sqs:ListQueueTags")
+_ACTIONS_OF = {
+    "send": ("sqs:SendMessage", *_FINDING),
+    "receive": ("sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:ChangeMessageVisibility", *_FINDING),
+    "create": ("sqs:CreateQueue", *_FINDING),
+    "publish": ("sns:Publish", "sns:GetTopicAttributes"),
+}
+_LISTING = {"sqs": "sqs:ListQueues", "sns": "sns:ListTopics"}
+_NAME = re.compile(r"[A-Za-z0-9_.*?-]{1,256}")
+_ACTION = re.compile(r"\*|[a-z0-9*?-]+:[a-z0-9*?]+")
+_NOT_IN_CQS = re.compile(r"sns:.*(sms|platform|endpoint|phonenumber|originationnumber|dataprotection).*")
+_RESOURCE = re.compile(r"arn:aws:(sqs|sns):[a-z0-9*?-]+:([0-9]{12}|[0-9?]*\*[0-9*?]*):[A-Za-z0-9_.*?-]+")
+_DENYING = Policy((Statement(False, (parser.EVERYBODY,), (Glob("*"),), (Glob("*"),)),))
+
+
+def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str:
+    """One policy, as it is stored, of these documents and of the names or patterns for each of the SHORT_FORMS; "" if
+    there is neither. Raises IdentityError."""
+    try:
+        statements = [one for text in documents for one in parser.decode(text)[1]] + _expand(names)
+        if not statements:
+            return ""
+        text = json.dumps({"Version": parser.VERSIONS[0], "Statement": statements}, separators=(",", ":"))
+        if len(text) > SIZE_MAX:
+            raise ValueError(f"it has {len(text):,} characters without white space, and may have {SIZE_MAX:,}")
+        _parse(text)
+    except json.JSONDecodeError as error:
+        raise IdentityError(f"The policy is not valid JSON: {error}.") from error
+    except ValueError as error:
+        raise IdentityError(f"The policy can't be used: {error}.") from error
+    return text
+
+
+@lru_cache(maxsize=4_096)
+def read_stored(text: str) -> Policy:
+    """Cached. One that can't be parsed denies everything."""
+    try:
+        return _parse(text)
+    except ValueError:
+        return _DENYING
+
+
+def _expand(names: Mapping[str, Sequence[str]]) -> list[parser.Json]:
+    """Libraries look for a queue or topic in the list of all, so listing is allowed too."""
+    for form, given in names.items():
+        for name in given:
+            if not _NAME.fullmatch(name):
+                raise ValueError(f"{form} takes a name, in which * and ? are wildcards, not {name[:100]!r}")
+    pools = names.get("work", ())
+    worked = [*pools, worker_report.QUEUE] if pools else []
+    dead = [f"{pool[:75]}-dead" for pool in pools]
+    implied = {"send": worked + dead, "receive": worked, "create": worked + dead, "publish": []}
+    statements: list[parser.Json] = []
+    listing = set()
+    for form, actions in _ACTIONS_OF.items():
+        service = actions[0][:3]
+        if arns := [f"arn:aws:{service}:*:*:{name}" for name in dict.fromkeys([*names.get(form, ()), *implied[form]])]:
+            statements.append({"Sid": form.capitalize(), "Effect": "Allow", "Action": list(actions), "Resource": arns})
+            listing.add(_LISTING[service])
+    if listing:
+        statements.append({"Sid": "List", "Effect": "Allow", "Action": sorted(listing), "Resource": "*"})
+    return statements
+
+
+def _parse(text: str) -> Policy:
+    statements = []
+    for number, raw in enumerate(parser.decode(text)[1], 1):
+        try:
+            statements.append(_parse_statement(raw))
+        except ValueError as error:
+            raise ValueError(f"statement {number}: {error}") from error
+    return Policy(tuple(statements))
+
+
+def _parse_statement(raw: parser.Json) -> Statement:
+    if "Principal" in raw or "NotPrincipal" in raw:
+        raise ValueError("a user's policy has no Principal")
+    if "${" in json.dumps(raw):
+        raise ValueError("policy variables are not supported; write the value itself")
+    actions, resources = (parser.list_texts(parser.get_member(raw, name), name) for name in ("Action", "Resource"))
+    if not actions or not resources:
+        raise ValueError(f"it has no {'Resource' if actions else 'Action'}")
+    for action in actions:
+        _check_action(action, actions)
+    for resource in resources:
+        _check_resource(resource)
+    for operator, key, values in parser.list_conditions(raw):
+        if key.lower() not in KEYS:
+            known = ", ".join(one.name for one in KEYS.values())
+            raise ValueError(f"the condition key {key!r} is not supported; supported are {known}")
+        if condition(operator, key, values) is None:
+            raise ValueError(f"{operator} does not fit the key {key} or its values")
+    narrowing = "NotResource" if raw.get("Effect") == "Allow" else "Resource"
+    widened = {narrowing: [_in_any_region(one) for one in resources]} if narrowing in raw else {}
+    return parser.parse_statement({**raw, **widened, "Principal": "*"}, is_with_variables=False)
+
+
+def _check_action(text: str, beside: Sequence[str]) -> None:
+    action = text.lower()
+    if not _ACTION.fullmatch(action):
+        raise ValueError(f"action {text!r} is not of the form sqs:SendMessage")
+    service, pattern = action.partition(":")[0], Glob(action)
+    if service not in AWS_ACTIONS or _NOT_IN_CQS.fullmatch(action):
+        return
+    matched = [name for name in AWS_ACTIONS[service] if pattern.matches(f"{service}:{name.lower()}")]
+    if not matched:
+        own = next((name for name in EXTENSIONS if action == f"sqs:{name.lower()}"), "")
+        needed = " and ".join(list_needed(own)) if own else ""
+        raise ValueError(f"{text!r} is no action of AWS" + (f"; {own} counts as {needed}" if needed else ""))
+    for permission in (f"{service}:{ACTIONS[name].permission}" for name in matched):
+        if not any(Glob(one.lower()).matches(permission.lower()) for one in beside):
+            raise ValueError(f"{text!r} has no effect, as on AWS: a batch counts as {permission}")
+
+
+def _check_resource(text: str) -> None:
+    parts = text.split(":")
+    if text != "*" and not (re.fullmatch(r"arn:[!-~]+", text) and (len(parts) >= 6 or text.endswith("*"))):
+        raise ValueError(f"resource {text!r} is neither * nor an ARN")
+    if len(parts) >= 6 and parts[2] in AWS_ACTIONS and not _RESOURCE.fullmatch(":".join(["arn:aws", *parts[2:]])):
+        raise ValueError(f"resource {text!r} is not of the form arn:aws:{parts[2]}:REGION:ACCOUNT:NAME")
+    if len(parts) > 2 and parts[2] in AWS_ACTIONS and not Glob(parts[1]).matches("aws"):
+        raise ValueError(f"resource {text!r} can match nothing, since ARNs here begin with arn:aws:")
+
+
+def _in_any_region(resource: str) -> str:
+    parts = resource.split(":")
+    return ":".join([*parts[:3], "*", *parts[4:]]) if len(parts) > 4 else resource

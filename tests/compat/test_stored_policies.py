@@ -1,0 +1,97 @@
+"""Users with policies: their sample stays restricted, and 0.4.0, which would ignore a policy, never meets one.
+
+`python -m tests.compat.test_stored_policies NAME` records a sample.
+"""
+
+import json
+import sys
+
+import pytest
+
+from cqs.auth.policy.identity import compose
+from tests.compat.postgres_sample import create_settings
+from tests.compat.server import HERE, ROOT, Rejected, Server, copy_sample, export, record_sample, wait_until
+from tests.compat.test_raised_version import run
+from tests.needs import needs
+from tests.postgres_server import run_postgres
+
+SAMPLES = HERE / "policies"
+
+
+def write_shop(server):
+    server.run("user", "add", "shop", "--send", "orders-*")
+    return {"key": add_key(server, "shop")}
+
+
+def add_key(server, name):
+    made = json.loads(server.run("key", "add", name, "-o", "json"))
+    return made["key_id"], made["secret"]
+
+
+def write_sample(server):
+    for name in ("orders-eu", "payroll"):
+        server.call("CreateQueue", QueueName=name)
+    return write_shop(server)
+
+
+def check_shop(server, key):
+    server.call("SendMessage", "orders-eu", key, MessageBody="x")
+    for action, queue, more in (("SendMessage", "payroll", {"MessageBody": "x"}), ("ReceiveMessage", "orders-eu", {})):
+        with pytest.raises(Rejected, match=f"sqs:{action.lower()} on resource: .*:{queue} because no identity-based"):
+            server.call(action, queue, key, **more)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sample", sorted(SAMPLES.glob("*")), ids=lambda path: path.name)
+def test_a_stored_policy_still_restricts(sample, tmp_path):
+    key = tuple(copy_sample(sample, tmp_path)["key"])
+    with Server(tmp_path, {"auth": "signed"}) as server:
+        check_shop(server, key)
+        assert "statement 1 of the user's policy" in server.run("user", "can", "shop", "SendMessage", "orders-eu")
+
+
+@pytest.mark.extended
+def test_the_release_opens_the_data_until_a_user_has_a_policy(tmp_path, tmp_path_factory):
+    release, new = export("a26f77d3", tmp_path_factory.mktemp("release")), Server(tmp_path, {})
+    new.run("user", "add", "shop")
+    assert run(release, tmp_path, {}, "-m", "cqs", "user", "list") == ""
+
+    new.run("user", "policy", "shop", "--send", "orders")
+
+    assert "version 4, " in run(release, tmp_path, {}, "-m", "cqs", "serve")
+    assert "sqs:SendMessage" in new.run("user", "policy", "shop")
+    assert new.run("user", "can", "shop", "SendMessageBatch", "orders").startswith("Yes")
+    with pytest.raises(AssertionError):
+        new.run("user", "can", "shop", "DeleteQueue", "orders")
+
+
+@pytest.mark.extended
+@needs("pg_ctlcluster")
+def test_a_pair_refuses_a_policy_beside_the_release_and_then_applies_it_on_its_standby_too(tmp_path, tmp_path_factory):
+    release = export("a26f77d3", tmp_path_factory.mktemp("release"))
+    with run_postgres() as host:
+        settings = create_settings(host) | {"auth": "signed"}
+        a, b = (Server(tmp_path / name, settings | {"node_name": name}) for name in "ab")
+        with Server(tmp_path / "old", settings | {"node_name": "old"}, release) as old:
+            a.run("user", "add", "root", "--role", "administrator")
+            root = add_key(a, "root")
+            for name in ("orders-eu", "payroll"):
+                wait_until(lambda: old.call("CreateQueue", key=root, QueueName=name))  # noqa: B023
+            told = run(ROOT, tmp_path, settings, "-m", "cqs", "user", "add", "shop", "--send", "orders-*")
+            assert "Policies of users need a newer version of CQS on these nodes: old." in told
+            with pytest.raises(Rejected, match=r"InvalidAction|UnknownOperation"):
+                old.call("AddRestrictedUser", key=root, UserName="shop", Policy=compose([], {"send": ["a"]}))
+        try:
+            a.start()
+            b.start(until="/health")
+            key = write_shop(a)["key"]
+            wait_until(lambda: b.call("ListQueues", key=key))
+            check_shop(a, key)
+            check_shop(b, key)
+        finally:
+            a.kill()
+            b.kill()
+
+
+if __name__ == "__main__":
+    record_sample(SAMPLES / sys.argv[1], write_sample)

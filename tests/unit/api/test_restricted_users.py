@@ -1,0 +1,359 @@
+"""A user's policy holds on every action of the table, and on every other way to a message."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from urllib.parse import urlencode
+
+import msgspec
+import pytest
+
+from cqs import action_table
+from cqs.action_table import AWS_ACTIONS, UNRESTRICTED, list_needed
+from cqs.api import operations
+from cqs.auth.policy.identity import compose
+from cqs.identity import Mode, Role
+from cqs.shapes.shape import Shape
+from tests.protocol.world import FORM
+from tests.unit.api.auth.test_identity_actions import CALLS as ON_USERS
+from tests.unit.api.signed_world import DEAD_ARN, URL, make_signed_world, members, said
+from tests.unit.api.sns_wire import build_form, parse_reply
+from tests.unit.auth.auth_node import OURS, THEIRS
+
+ARN, TOPIC = DEAD_ARN.replace("dead", "orders"), f"arn:aws:sns:us-east-1:{OURS}:events"
+DEAD_URL, SHOP = URL.replace("orders", "dead"), f"arn:aws:iam::{OURS}:user/shop"
+ROWS = [(service, name) for service in ("sqs", "sns") for name in getattr(action_table, service.upper())]
+RECEIVE, SEND, DELETE = "sqs:ReceiveMessage", "sqs:SendMessage", "sqs:DeleteMessage"
+FURTHER = {
+    "ResendMessage": [SEND],
+    "ChangeMessages": [DELETE],
+    "ChangeLeases": [DELETE],
+    "StartMessageMoveTask": [RECEIVE, DELETE, SEND],
+    "Subscribe": [SEND],
+    "SetSubscriptionAttributes": [SEND],
+    "PeekKeptCopies": [RECEIVE, "sqs:GetQueueAttributes"],
+    "RedriveSubscription": [SEND],
+    "PurgeKeptCopies": ["sqs:PurgeQueue"],
+}
+"""What the calls below need beyond their row."""
+both_modes = pytest.mark.parametrize("mode", [Mode.SIGNED, Mode.ENFORCED])
+
+
+def allow(action, resource="*", **more):
+    return {"Effect": "Allow", "Action": action, "Resource": resource, **more}
+
+
+def deny(action, resource="*", **more):
+    return allow(action, resource, **more) | {"Effect": "Deny"}
+
+
+def write(*statements):
+    return json.dumps({"Statement": statements})
+
+
+class Shop:
+    """The signed world, with a topic that `orders` has subscribed to, and the user `shop` in Alice's account."""
+
+    @classmethod
+    async def make(cls, mode=Mode.ENFORCED):
+        self = cls()
+        self.world = world = await make_signed_world(mode, default_account=OURS)
+        world.auth.accounts.home = OURS
+        for name, role in (("shop", Role.OPERATOR), ("root", Role.ADMINISTRATOR)):
+            await world.auth.accounts.add_user(name, OURS, role)
+            await world.auth.accounts.add_key(name, f"AKIA{name.upper()}", f"secret of {name}")
+        await self.call_sns("alice", "CreateTopic", Name="events")
+        made = await self.call_sns("alice", "Subscribe", TopicArn=TOPIC, Protocol="sqs", Endpoint=ARN)
+        self.subscription = made["SubscriptionArn"]
+        return self
+
+    async def restrict(self, *statements, user="shop"):
+        await self.world.auth.accounts.set_policy(user, write(*statements))
+
+    async def set_queue_policy(self, *statements):
+        policy = {"Policy": write(*statements)}
+        members(await self.world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes=policy))
+
+    async def call_sns(self, user, action, **given):
+        body = urlencode(build_form(action, **given)).encode()
+        raw = self.world.sign(user, headers={"Content-Type": FORM.decode()}, body=body, service="sns")
+        return parse_reply(action, await self.world.send(raw))
+
+    async def refusal(self, action, service="sqs", user="shop", **given):
+        """Its text; "" if the call succeeds or fails for another reason."""
+        if service == "sns":
+            error = (await self.call_sns(user, action, **given)).get("Error", {})
+            return error["Message"] if error.get("Code") == "AuthorizationError" else ""
+        _, kind, text = said(await self.world.call(user, action, **given))
+        return text if kind.startswith("AccessDenied") else ""
+
+    async def build_call(self, service, action):
+        """Members that reach the action's code. A new action fails here until it gets what its shape requires."""
+        entry = {"Id": "a", "MessageBody": "x", "ReceiptHandle": "x", "VisibilityTimeout": 1, "Change": "complete"}
+        known = {
+            **{"QueueUrl": URL, "QueueName": "orders", "SourceArn": DEAD_ARN, "Name": "new", "Label": "l"},
+            **{"TopicArn": TOPIC, "ResourceArn": TOPIC, "SubscriptionArn": self.subscription},
+            **{"MessageBody": "x", "Message": "x", "ReceiptHandle": "x", "VisibilityTimeout": 1, "MessageId": "x"},
+            **{"Entries": [entry], "PublishBatchRequestEntries": [{"Id": "a", "Message": "x"}], "TagKeys": ["a"]},
+            **{"MessageIds": ["x"], "Change": "delete", "Tenant": "t", "ImportId": "i", "Protocol": "sqs"},
+            **{
+                "AWSAccountIds": [THEIRS],
+                "AWSAccountId": [THEIRS],
+                "AttributeName": "x",
+                "Address": "redis://127.0.0.1:1",
+            },
+            **{"Actions": [], "ActionName": ["Receive"], "Attributes": {"DelaySeconds": "1"}},
+            "Tags": [{"Key": "a", "Value": "b"}] if service == "sns" else {"a": "b"},
+        }
+        if action in ON_USERS:
+            return ON_USERS[action]
+        if action == "CancelMessageMoveTask":
+            return members(await self.world.call("alice", "StartMessageMoveTask", SourceArn=DEAD_ARN))
+        if action == "ChangeLeases":
+            members(await self.world.call("alice", "SendMessage", QueueUrl=URL, MessageBody="x"))
+            (message,) = members(await self.world.call("alice", "ReceiveMessage", QueueUrl=URL))["Messages"]
+            entry["ReceiptHandle"] = message["ReceiptHandle"]
+        shape = (
+            operations.SNS_BY_NAME[action] if service == "sns" else operations.EXTENDED[f"AmazonSQS.{action}".encode()]
+        ).input
+        names = [
+            one.encode_name
+            for one in msgspec.structs.fields(shape)
+            if one.required or one.name in ("queue_url", "topic_arn")
+        ]
+        given = {name: known[name] for name in names}
+        return given | {
+            "Subscribe": {"Endpoint": ARN},
+            "Publish": {"Message": "x"},
+            "SetSubscriptionAttributes": {"AttributeName": "RawMessageDelivery", "AttributeValue": "true"},
+        }.get(action, {})
+
+
+@both_modes
+@pytest.mark.parametrize(("service", "action"), [row for row in ROWS if row[1] not in UNRESTRICTED])
+async def test_an_action_takes_exactly_its_permissions_on_its_own_resource(mode, service, action):
+    shop = await Shop.make(mode)
+    given, row = await shop.build_call(service, action), getattr(action_table, service.upper())[action]
+    main = list_needed(action, "sns" if row.resource == "subscription" else service)
+    if not main:
+        assert row.resource in ("user", "server"), "Say in cqs/action_table.py which actions of AWS it counts as."
+        await shop.restrict(allow("*"))
+        assert await shop.refusal(action, service, **given)
+        return
+    needed = [*main, *FURTHER.get(action, [])]
+
+    await shop.restrict(allow("*", [ARN + "-other", TOPIC + "-other"]))
+    assert "because no identity-based policy allows" in await shop.refusal(action, service, **given)
+    for missing in needed:
+        await shop.restrict({"Effect": "Allow", "NotAction": missing, "Resource": "*"})
+        assert f"perform: {missing.lower()} on resource: arn:" in (await shop.refusal(action, service, **given)).lower()
+        await shop.restrict(allow("*"), deny(missing))
+        assert "explicit deny in an identity-based policy" in await shop.refusal(action, service, **given)
+    await shop.restrict(allow(needed))
+    assert await shop.refusal(action, service, **given) == ""
+
+
+@pytest.mark.parametrize("action", ["HealthCheck", "DescribeCluster"])
+async def test_what_a_client_needs_to_find_its_server_takes_no_permission(action):
+    shop = await Shop.make()
+    await shop.restrict(deny("*"))
+
+    members(await shop.world.call("shop", action))
+    assert await shop.refusal("GetNodeStatistics")
+
+
+class Odd(Shape, frozen=True, kw_only=True, gc=False):
+    other_url: str = ""
+
+
+class Plain(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+
+
+@pytest.mark.parametrize(
+    ("shape", "resource", "is_run"), [(Odd, "*", False), (Plain, DEAD_ARN, False), (Plain, ARN, True)]
+)
+async def test_an_action_that_forgets_its_check_gives_nothing_away(monkeypatch, shape, resource, is_run):
+    shop, runs = await Shop.make(), []
+
+    async def forget(context, request):
+        runs.append(request)
+
+    target = b"AmazonSQS.PurgeQueue"
+    careless = msgspec.structs.replace(operations.EXTENDED[target], act=forget, decoder=msgspec.json.Decoder(shape))
+    monkeypatch.setitem(operations.EXTENDED, target, careless)
+    await shop.restrict(allow("*", resource))
+
+    assert bool(await shop.refusal("PurgeQueue", QueueUrl=URL)) is not is_run
+    assert bool(runs) is is_run
+
+
+@both_modes
+async def test_no_second_queue_is_reached_through_an_allowed_one(mode):
+    shop = await Shop.make(mode)
+    await shop.restrict(allow("sqs:*", [DEAD_ARN, ARN + "-new"]), allow("sns:*"))
+    redrive = json.dumps({"deadLetterTargetArn": ARN, "maxReceiveCount": 1})
+    forged = [{"MessageBody": "x", "DeadLetterQueueSourceArn": ARN + "-later"}]
+    on_copies = {"SubscriptionArn": shop.subscription}
+
+    for action, given in [
+        ("ResendMessage", {"QueueUrl": DEAD_URL, "MessageId": "x", "DestinationQueueUrl": URL}),
+        ("StartMessageMoveTask", {"SourceArn": DEAD_ARN}),
+        ("StartMessageMoveTask", {"SourceArn": DEAD_ARN, "DestinationArn": ARN}),
+        ("SetQueueAttributes", {"QueueUrl": DEAD_URL, "Attributes": {"RedrivePolicy": redrive}}),
+        ("CreateQueue", {"QueueName": "orders-new", "Attributes": {"RedrivePolicy": redrive}}),
+        ("ExportMessages", on_copies),
+        ("ContinueImport", on_copies | {"ImportId": "i"}),
+    ]:
+        assert f"on resource: {ARN} " in await shop.refusal(action, **given), action
+    imported = members(await shop.world.call("shop", "ImportMessages", QueueUrl=DEAD_URL, Entries=forged))
+    assert "orders-later" in imported["Failed"]["Message"]
+    to_dead = {"TopicArn": TOPIC, "Protocol": "sqs", "Endpoint": DEAD_ARN}
+    dead_letters = {"RedrivePolicy": json.dumps({"deadLetterTargetArn": ARN})}
+    assert ARN in await shop.refusal("Subscribe", "sns", **to_dead, Attributes=dead_letters)
+    members(await shop.world.call("alice", "DeleteQueue", QueueUrl=URL))
+    assert ARN in await shop.refusal("PeekKeptCopies", **on_copies)
+
+
+async def test_a_redrive_policy_does_not_lead_messages_to_where_the_user_may_read_them():
+    shop = await Shop.make()
+    await shop.restrict(allow("sqs:SetQueueAttributes", ARN), allow("sqs:*", DEAD_ARN))
+
+    def redrive(count):
+        return {"RedrivePolicy": json.dumps({"deadLetterTargetArn": DEAD_ARN, "maxReceiveCount": count})}
+
+    assert "sqs:receivemessage" in await shop.refusal("SetQueueAttributes", QueueUrl=URL, Attributes=redrive(1))
+    members(await shop.world.call("shop", "SetQueueAttributes", QueueUrl=URL, Attributes=redrive(3)))
+
+
+@both_modes
+async def test_the_routes_of_other_servers_show_only_what_is_allowed(mode):
+    shop = await Shop.make(mode)
+    await shop.restrict(allow("sqs:*", DEAD_ARN), allow("sqs:ListQueues"))
+
+    async def get(path):
+        return await shop.world.send(shop.world.sign("shop", "GET", path))
+
+    for path in ("/statistics/queues/{}", f"/_aws/sqs/messages/us-east-1/{OURS}/{{}}"):
+        assert [(await get(path.format(name))).status for name in ("orders", "dead")] == [403, 200]
+    assert [one["name"] for one in json.loads((await get("/statistics/queues")).body)] == ["dead"]
+
+
+@both_modes
+async def test_a_user_allows_in_a_resources_policy_only_what_it_may_do_itself(mode):
+    shop = await Shop.make(mode)
+    managing = [
+        "sqs:SetQueueAttributes",
+        "sqs:CreateQueue",
+        "sqs:*Permission",
+        "sns:CreateTopic",
+        "sns:Set*",
+        "sns:Add*",
+    ]
+    here = {"IpAddress": {"aws:SourceIp": "127.0.0.1"}}
+    await shop.restrict(allow([*managing, SEND]), allow(DELETE, Condition=here))
+    guard = deny(SEND, Principal="*", Sid="guard", Condition={"StringEquals": {"aws:SourceVpce": "v"}})
+    await shop.set_queue_policy(guard)
+
+    async def set_policy(*statements):
+        return await shop.refusal("SetQueueAttributes", QueueUrl=URL, Attributes={"Policy": write(*statements)})
+
+    assert "sqs:receivemessage" in await set_policy(guard, allow(RECEIVE, Principal={"AWS": SHOP}))
+    assert await set_policy(guard, {"Effect": "Allow", "Principal": "*", "NotAction": SEND, "Resource": "*"})
+    assert "without a condition" in await set_policy(guard, allow(DELETE, Principal="*"))
+    assert "remove a Deny" in await set_policy(allow(SEND, Principal="*"))
+    assert "remove a Deny" in await shop.refusal("RemovePermission", QueueUrl=URL, Label="guard")
+    assert await shop.refusal("AddPermission", QueueUrl=URL, Label="l", AWSAccountIds=[THEIRS], Actions=["*"])
+    everything = write(allow("*", Principal="*"))
+    assert await shop.refusal("CreateQueue", QueueName="new", Attributes={"Policy": everything})
+    assert await shop.refusal("CreateTopic", "sns", Name="new", Attributes={"Policy": everything})
+    on_topic = {"service": "sns", "TopicArn": TOPIC}
+    assert await shop.refusal("SetTopicAttributes", **on_topic, AttributeName="Policy", AttributeValue=everything)
+    assert await shop.refusal("AddPermission", **on_topic, Label="l", AWSAccountId=[THEIRS], ActionName=["Publish"])
+    assert await set_policy(guard, allow(SEND, Principal={"Service": "sns.amazonaws.com"})) == ""
+
+
+@pytest.mark.parametrize(
+    ("mode", "own", "of_queue", "is_allowed"),
+    [
+        (Mode.ENFORCED, allow(DELETE), allow(SEND, Principal={"AWS": SHOP}), True),
+        (Mode.ENFORCED, allow(DELETE), allow(SEND, Principal="*"), True),
+        (Mode.ENFORCED, allow(DELETE), allow(SEND, Principal={"AWS": OURS}), False),
+        (Mode.ENFORCED, deny(SEND), allow(SEND, Principal={"AWS": SHOP}), False),
+        (Mode.ENFORCED, allow(SEND), deny(SEND, Principal="*"), False),
+        (Mode.SIGNED, allow(DELETE), allow(SEND, Principal={"AWS": SHOP}), False),
+        (Mode.SIGNED, allow(SEND), deny(SEND, Principal="*"), True),
+    ],
+)
+async def test_both_policies_combine_by_iams_rules_and_the_explanation_agrees(mode, own, of_queue, is_allowed):
+    shop = await Shop.make(mode)
+    await shop.restrict(own)
+    await shop.set_queue_policy(of_queue)
+
+    refusal = await shop.refusal("SendMessage", QueueUrl=URL, MessageBody="x")
+    answer = members(await shop.world.call("root", "CheckAccess", UserName="shop", Action=SEND, Resource="orders"))
+
+    assert (not refusal, answer["Allowed"]) == (is_allowed, is_allowed)
+    assert refusal in answer["Reason"] and ARN in answer["Reason"]
+
+
+async def test_the_explanation_agrees_with_the_policy_for_every_action_of_aws():
+    shop = await Shop.make()
+    for service, rows in AWS_ACTIONS.items():
+        for name in rows.keys() - UNRESTRICTED:
+            question = {"UserName": "shop", "Action": f"{service}:{name}", "Resource": "events"}
+            for statement, is_allowed in ((allow("s3:*"), False), (allow(list(list_needed(name, service))), True)):
+                await shop.restrict(statement)
+                assert members(await shop.world.call("root", "CheckAccess", **question))["Allowed"] is is_allowed, name
+
+
+async def test_another_account_needs_both_policies_and_a_role_stays_a_ceiling():
+    shop, send = await Shop.make(), {"QueueUrl": URL, "MessageBody": "x"}
+    await shop.restrict(allow("*"), user="bob")
+    await shop.restrict(allow("*"), user="probe")
+    assert said(await shop.world.call("bob", "SendMessage", **send))[1] == "QueueDoesNotExist"
+    assert "role read_only" in await shop.refusal("SendMessage", user="probe", **send)
+
+    await shop.set_queue_policy(allow(SEND, Principal="*"))
+    members(await shop.world.call("bob", "SendMessage", **send))
+    await shop.restrict(allow(RECEIVE), user="bob")
+    assert await shop.refusal("SendMessage", user="bob", **send)
+
+
+@both_modes
+async def test_conditions_see_the_request_and_a_deny_holds_in_any_region(mode):
+    shop = await Shop.make(mode)
+    elsewhere = TOPIC.replace("us-east-1", "eu-west-1")
+    await shop.restrict(allow("*", Condition={"IpAddress": {"aws:SourceIp": "127.0.0.1"}}), deny("sns:*", elsewhere))
+    raw = shop.world.signed("shop", "SendMessage", QueueUrl=URL, MessageBody="x")
+
+    assert [(await shop.world.send(raw, peer)).status for peer in ("127.0.0.1", "127.0.0.2")] == [200, 403]
+    assert await shop.refusal("Publish", "sns", TargetArn=TOPIC, Message="x")
+
+
+@both_modes
+async def test_a_receive_that_waits_gets_nothing_once_its_user_is_restricted(mode):
+    shop = await Shop.make(mode)
+    waiting = asyncio.create_task(shop.refusal("ReceiveMessage", QueueUrl=URL, WaitTimeSeconds=20))
+    for _ in range(100):
+        await asyncio.sleep(0)
+    assert len(shop.world.bench.engine.waiters) == 1
+
+    await shop.restrict(allow("*"), deny(RECEIVE, Condition={"IpAddress": {"aws:SourceIp": "127.0.0.1"}}))
+    members(await shop.world.call("alice", "SendMessage", QueueUrl=URL, MessageBody="x"))
+
+    assert "explicit deny" in await waiting
+
+
+async def test_a_repeated_call_is_decided_once(monkeypatch):
+    shop, decided = await Shop.make(Mode.SIGNED), []
+    await shop.world.auth.accounts.set_policy("shop", compose([], {"send": ["ord*"]}))
+    monkeypatch.setattr(
+        "cqs.api.auth.authenticator.authorize_own_queue", lambda caller, *_: decided.append(caller.user)
+    )
+
+    for user in ("shop", "alice") * 3:
+        members(await shop.world.call(user, "SendMessage", QueueUrl=URL, MessageBody="x"))
+
+    assert decided == ["shop"]
