@@ -30,6 +30,7 @@ from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.metrics.timed import wrapped
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard
+from cqs.store.global_store import GlobalStore
 from cqs.store.interface import Claim, LocalStore, Move, Store, Wanted
 
 T = TypeVar("T")
@@ -60,6 +61,11 @@ class Sealing:
         sealed = _SealedStore(cast(LocalStore, store), self.keys)
         writes = ("append", "append_all", "move") if self.is_on else ()
         return _override(store, contract, sealed, ("read", "claim", *writes))
+
+    def wrap_global_store(self, everywhere: GlobalStore, store: Store) -> GlobalStore:
+        """What does not decrypt is recorded in the damage of `store`."""
+        sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere)
+        return _override(everywhere, GlobalStore, sealed, ("read",))
 
     def wrap_cache(self, cache: QueueCache) -> QueueCache:
         """For one outside this process. Contents enter it only by `put`, and leave it only by `take`."""
@@ -93,6 +99,8 @@ def _unseal(keys: DataKeys, storage_id: int, message: Message) -> Message:
 class _SealedStore:
     store: LocalStore
     keys: DataKeys
+    everywhere: GlobalStore | None = None
+    """If given, it is read in place of `store`."""
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
         await self.store.append(queue, [_seal(self.keys, queue.storage_id, one) for one in messages])
@@ -118,7 +126,7 @@ class _SealedStore:
         return await self.store.claim(queue, wanted, window_ms)
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        stored = await self.store.read(queue, addresses)
+        stored = await (self.everywhere or self.store).read(queue, addresses)
         try:
             return self._unseal_all(queue.storage_id, stored)
         except UnknownDataKey:  # Another node may have added it.

@@ -207,6 +207,8 @@ async def engine_of(
     cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config, backend)
     contract: type = LocalStore if tuning.is_local else Store
     raw_store = timed(store, contract, metrics.store)
+    if sealing is not None and cluster.global_store is not None:
+        cluster = replace(cluster, global_store=sealing.wrap_global_store(cluster.global_store, raw_store))
     if sealing is not None and servers.is_redis:
         cache = sealing.wrap_cache(cache)
     folder = resolve_data_dir(config.storage) / FOLDER if backend.is_durable else None
