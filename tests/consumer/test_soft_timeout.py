@@ -2,6 +2,8 @@
 
 import asyncio
 import sqlite3
+import subprocess
+import sys
 import threading
 import time
 from contextlib import closing
@@ -244,3 +246,24 @@ async def test_while_no_child_can_start_the_other_tasks_run(site):
     assert site.run("--concurrency=1") == 0
 
     assert site.read("healthy") and "process_failed" in site.log and '"given_back": 1' in site.log
+
+
+def test_a_withdrawn_soft_timeout_leaves_the_interpreter_traceable():
+    program = """if True:
+        import sys, threading, time
+        from cqs.consumer.execution.soft_timeout import SoftLimit
+        limit = SoftLimit(0.5, False)
+        def block():
+            with limit:
+                threading.Event().wait()
+        threading.Thread(target=block, daemon=True).start()
+        while not limit.has_raised:
+            time.sleep(0.01)
+        limit.withdraw()
+        def trace(*_):
+            return trace
+        sys.settrace(trace)
+        (lambda: None)()
+    """
+
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)

@@ -54,7 +54,7 @@ def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str
             return ""
         text = json.dumps({"Version": parser.VERSIONS[0], "Statement": statements}, separators=(",", ":"))
         if len(text) > SIZE_MAX:
-            raise ValueError(f"it has {len(text):,} characters without white space, and may have {SIZE_MAX:,}")
+            raise ValueError(f"its length without white space is {len(text):,}, and may be {SIZE_MAX:,}")
         _parse(text)
     except json.JSONDecodeError as error:
         raise IdentityError(f"The policy is not valid JSON: {error}.") from error

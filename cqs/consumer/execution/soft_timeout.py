@@ -10,6 +10,7 @@ import sys
 import sysconfig
 import threading
 import time
+from contextlib import suppress
 from types import FrameType
 from typing import Any
 
@@ -87,8 +88,12 @@ class SoftLimit:
         """
         with self._lock:
             self._is_withdrawn = True
-            if self._is_inside and self._thread:
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), None)
+            if self._is_inside and self._thread and self.has_raised:
+                raise_in = ctypes.pythonapi.PyThreadState_SetAsyncExc
+                raise_in(ctypes.c_ulong(self._thread), None)
+                # Only a delivery clears the interpreter's flag for such exceptions, on which a traced 3.11 would spin.
+                with suppress(SoftTimeout):
+                    raise_in(ctypes.c_ulong(threading.get_ident()), ctypes.py_object(SoftTimeout))
 
     def _describe(self) -> str:
         return f"not done within {self._seconds} s"
