@@ -48,7 +48,7 @@ def may(policy, action, name):
         (write(Condition={"StringEquals": {"aws:ResourceTag/team": "a"}}), "not supported"),
         (write(Condition={"IpAddress": {"aws:SourceIp": "here"}}), "does not fit"),
         (write(Condition={"Equals": {"aws:SourceIp": "x"}}), "unknown condition operator"),
-        (write(Sid="x" * 11_000), "may have 10,240"),
+        (write(Sid="x" * 11_000), "may be 10,240"),
     ],
 )
 def test_what_cannot_be_evaluated_is_refused(text, told):
