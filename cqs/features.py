@@ -86,3 +86,7 @@ _OF_QUEUES = [
 def list_used(queue: object) -> list[Feature]:
     """By this `Queue`. They decide its format, and what a change of it requires of the other servers."""
     return [feature for read, feature in _OF_QUEUES if read(queue)]
+
+
+async def require_nothing(feature: Feature) -> None:
+    """In place of `Backend.require`, for a store that no other version sees."""

@@ -25,7 +25,7 @@ from cqs.auth.sealer import rewrap
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
-from cqs.features import IDENTITY_POLICIES, Feature
+from cqs.features import IDENTITY_POLICIES, Feature, require_nothing
 from cqs.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
@@ -73,10 +73,6 @@ def check_restricted(policy: str, role: Role, password: str) -> None:
             "A user can't have both a policy and a password, since the console shows the whole account: remove the "
             "password, or use two users."
         )
-
-
-async def _require_nothing(feature: Feature) -> None:
-    """No other version will see the store."""
 
 
 ENDED_SESSIONS_MAX = 64
@@ -144,7 +140,7 @@ class Accounts:
         clock: Clock,
         credentials: Credentials,
         home: str = DEFAULT_ACCOUNT,
-        require: Callable[[Feature], Awaitable[None]] = _require_nothing,
+        require: Callable[[Feature], Awaitable[None]] = require_nothing,
     ) -> None:
         """`home`: the server's own account, whose administrators manage all others. `require`: the backend's; a
         change that sets a policy also raises what that raises."""

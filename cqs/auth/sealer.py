@@ -15,7 +15,7 @@ from contextlib import suppress
 
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed
 from cqs.errors import IdentityError, StoreUnavailable, UnsupportedOperation
-from cqs.features import SEALED_SECRETS, Feature
+from cqs.features import SEALED_SECRETS, Feature, require_nothing
 from cqs.identity import SealingKeys
 from cqs.store.identity import IdentityStore, MemoryIdentities
 
@@ -25,10 +25,6 @@ _TRIES_MAX = 10
 _BUSY = "Users or keys are being changed by others. Try again."
 
 
-async def _allow(feature: Feature) -> None:
-    """For a store that no other version sees."""
-
-
 class Sealer:
     """Without `master` it seals and opens nothing. Coroutines raise StoreUnavailable, OutcomeUnknown."""
 
@@ -36,7 +32,7 @@ class Sealer:
         self,
         store: IdentityStore | None = None,
         master: Cipher | None = None,
-        require: Callable[[Feature], Awaitable[None]] = _allow,
+        require: Callable[[Feature], Awaitable[None]] = require_nothing,
     ) -> None:
         self._store, self.master, self._require = store or MemoryIdentities(), master, require
         self._cipher: Cipher | None = None
