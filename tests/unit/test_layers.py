@@ -138,8 +138,14 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
         "tuning",
         "waiters",
     }
-    writing, reading = {"write_path", "fifo_path", "lease_path"}, {"read_path", "pop_path", "releases"}
-    assert of_coherence - {"router"} <= writing or of_coherence - {"router"} <= reading
+    paths = {
+        "send": {"write_path", "fifo_path"},
+        "receive": {"read_path", "releases"},
+        "poll": {"read_path", "pop_path"},
+        "delete": {"write_path", "lease_path"},
+        "visibility": {"lease_path"},
+    }
+    assert of_coherence - {"router"} == paths[operation]
     assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard_of)s?\b", source.text)
 
 

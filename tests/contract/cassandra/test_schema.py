@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from cqs.errors import StoreUnavailable
+from cqs.features import SHARED_VERSIONS
 from cqs.store.cassandra import Options, schema
 from tests.contract.cassandra.home import OnCassandra, ask, why_not
 from tests.needs import needs
@@ -33,7 +34,7 @@ class TestSchema(OnCassandra):
             await ask(keyspace, undo)
 
         assert "schema version 99" in text
-        assert "needs version " in text
+        assert f"needs version {SHARED_VERSIONS[-1]}" in text
 
     async def test_a_schema_is_applied_once(self, keyspace: Options) -> None:
         assert await schema.apply(keyspace, {}) == "already in place"

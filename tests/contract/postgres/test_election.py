@@ -7,6 +7,7 @@ import pytest
 
 from cqs.clock import SystemClock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.features import SHARED_VERSIONS
 from cqs.store.election import Fitness, count_standbys
 from cqs.store.postgres import connection, election
 from cqs.store.postgres.checks import check_postgres
@@ -255,7 +256,7 @@ async def test_with_a_full_disk_sends_fail_and_deletes_work(home, make):
 @pytest.mark.parametrize(
     ("change", "text"),
     [
-        ("UPDATE schema_version SET version = 2", "has version 2, and this cqs-server reads "),
+        ("UPDATE schema_version SET version = 2", f"has version 2, and this cqs-server reads {SHARED_VERSIONS[-1]}:"),
         ("DROP TABLE schema_version", "of another program: choose another postgres_schema"),
     ],
 )

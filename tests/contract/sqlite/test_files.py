@@ -11,6 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.errors import StoreUnavailable
+from cqs.features import LAST_FORMAT
 from cqs.queue import Queue
 from cqs.store.sqlite.data_dir import PATH_BYTES_MAX
 from cqs.store.sqlite.jobs import Checkpoint
@@ -131,7 +132,9 @@ async def test_a_file_of_another_version_is_refused(home: SqliteHome, store: Sql
     await store.close()
     home.ask("UPDATE meta SET value = 77 WHERE name = 'schema_version'")
 
-    with pytest.raises(StoreUnavailable, match=r"schema version 77, this cqs-server reads versions up to [0-9]"):
+    with pytest.raises(
+        StoreUnavailable, match=f"schema version 77, this cqs-server reads versions up to {LAST_FORMAT}:"
+    ):
         await home.open()
 
 

@@ -43,7 +43,11 @@ def removed(home: SqliteHome) -> None:
     ("meddle", "words"),
     [
         (restored_over, r"messages\.db-wal belongs to the database .*: move messages\.db-wal away"),
-        (removed, r"messages\.db is missing, but its latest commits are in .* to begin anew, delete .*-wal and "),
+        (
+            removed,
+            r"messages\.db is missing, but its latest commits are in .*: "
+            r"put messages\.db back.* to begin anew, delete .*-wal and ",
+        ),
     ],
 )
 async def test_a_database_is_not_opened_with_the_wal_of_another(
