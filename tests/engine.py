@@ -305,3 +305,17 @@ async def make_bench(
 async def make_engine(**parts: object) -> Engine:
     """Like `make_bench`, but returns only the engine."""
     return (await make_bench(**parts)).engine  # type: ignore[arg-type]
+
+
+def spy_on_commits(store, name):
+    """A mock that gets the parts of each commit of a memory store, by "append" or "delete", alone or joined."""
+    write = getattr(store, name)
+
+    async def commit(parts):
+        for part in parts:
+            await write(*part)
+
+    spy = mock.AsyncMock(wraps=commit)
+    setattr(store, f"{name}_all", spy)
+    setattr(store, name, lambda *part: spy([part]))
+    return spy

@@ -21,9 +21,9 @@ itself, and a slow queue must not hold up the others.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Coroutine, Iterator, Sequence
+from collections.abc import Awaitable, Coroutine, Sequence
 from functools import partial
-from itertools import chain, islice, repeat
+from itertools import chain, islice
 from time import perf_counter_ns
 from typing import Any, Protocol
 
@@ -41,7 +41,7 @@ from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.request import SLICE_BYTES, Head, Reply, Request
 from cqs.auth.credentials import KeysOutdated
-from cqs.errors import SqsError
+from cqs.errors import CqsError, SqsError
 from cqs.identity import Caller
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
@@ -60,7 +60,7 @@ _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "Delet
 _OPERATIONS = {target: one for target, one in BY_TARGET.items() if one.name in (*_SENDS, *_DELETES, _RECEIVE.name)}
 _write_result = JsonCodec(is_query_mode=False).write_result
 """Results are the same in both modes."""
-_Output = Shape | SqsError | None
+_Output = Shape | CqsError | None
 """Of one call."""
 
 
@@ -94,11 +94,10 @@ class _Group(msgspec.Struct, gc=False):
 
 
 class _Write(msgspec.Struct, gc=False):
-    """An admitted group. `items`: the messages of its sends, or the addresses or handles of its deletes."""
+    """An admitted group. `part`: what it adds to `send_all` or `delete_all`."""
 
     group: _Group
-    queue: Queue
-    items: list[Any]
+    part: Any
     permit: Permit | None = None
 
 
@@ -202,11 +201,11 @@ class Pipeline:
         permit = self._create_permit(group)
         if not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):
             raise _NotJoinable
-        write = _Write(group, queue, inputs, permit)
+        write = _Write(group, (queue, group.caller.sender_id, inputs), permit)
         if send.is_joinable(engine, queue):
             joined.append(write)
         else:
-            self._start(self._commit([write], self._send_apart(write), started_ns), [group])
+            self._start(self._commit([write], self._send([write]), started_ns), [group])
 
     def _begin_deletes(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
         """Adds them to `joined`, or starts them."""
@@ -214,13 +213,11 @@ class Pipeline:
             handles = [entry.receipt_handle for call in group.calls for entry in _list_entries(call)]
         else:
             handles = [call.given.receipt_handle for call in group.calls]
-        if delete.is_joinable(self._engine, queue):
-            addresses = delete.find_addresses(self._engine, queue, handles)
-            if len(addresses) == len(handles):
-                joined.append(_Write(group, queue, addresses))
-                return
-        write = _Write(group, queue, handles)
-        self._start(self._commit([write], self._delete_apart(write), started_ns), [group])
+        if part := delete.find_joinable(self._engine, queue, handles):
+            joined.append(_Write(group, part))
+        else:
+            write = _Write(group, None)
+            self._start(self._commit([write], self._delete_apart(write, queue, handles), started_ns), [group])
 
     def _create_permit(self, group: _Group) -> Permit:
         return self._dispatcher.admission.create_permit(
@@ -228,19 +225,13 @@ class Pipeline:
         )
 
     async def _send(self, writes: Sequence[_Write]) -> list[_Output]:
-        parts = [(write.queue, write.group.caller.sender_id, write.items) for write in writes]
-        return _to_send_outputs(writes, await send.send_all(self._engine, parts))
-
-    async def _send_apart(self, write: _Write) -> list[_Output]:
-        sent = await send.send_checked(self._engine, write.queue, write.items, write.group.caller.sender_id)
-        return _to_send_outputs([write], sent)
+        return _to_send_outputs(writes, await send.send_all(self._engine, [write.part for write in writes]))
 
     async def _delete(self, writes: Sequence[_Write]) -> list[_Output]:
-        await delete.delete_all(self._engine, [(write.queue, write.items) for write in writes])
-        return _to_delete_outputs(writes, repeat(None))
+        return _to_delete_outputs(writes, await delete.delete_all(self._engine, [write.part for write in writes]))
 
-    async def _delete_apart(self, write: _Write) -> list[_Output]:
-        return _to_delete_outputs([write], iter(await delete.delete_batch(self._engine, write.queue, write.items)))
+    async def _delete_apart(self, write: _Write, queue: Queue, handles: Sequence[str]) -> list[_Output]:
+        return _to_delete_outputs([write], [await delete.delete_batch(self._engine, queue, handles)])
 
     async def _commit(self, writes: Sequence[_Write], acting: Awaitable[list[_Output]], started_ns: int) -> None:
         """What `acting` raises fails all the calls; an error among its outputs fails only that call."""
@@ -252,7 +243,7 @@ class Pipeline:
                 replies.append([])
                 for call in list(group.calls):
                     output = next(outputs)
-                    if isinstance(output, SqsError):
+                    if isinstance(output, CqsError):
                         self._reject(_split_off(group, call), output, started_ns)
                     else:
                         replies[-1].append(_write_result(group.operation, output, next_id(), None))
@@ -354,15 +345,18 @@ def _to_send_outputs(writes: Sequence[_Write], results: Sequence[send.Sent | Sqs
     return outputs
 
 
-def _to_delete_outputs(writes: Sequence[_Write], errors: Iterator[SqsError | None]) -> list[_Output]:
+def _to_delete_outputs(writes: Sequence[_Write], results: Sequence[delete.Errors | CqsError]) -> list[_Output]:
     outputs: list[_Output] = []
-    for write in writes:
-        for call in write.group.calls:
-            if write.group.is_batch:
+    for write, result in zip(writes, results, strict=True):
+        if isinstance(result, CqsError):
+            outputs += [result] * len(write.group.calls)
+        elif write.group.is_batch:
+            errors = iter(result)
+            for call in write.group.calls:
                 ids = [entry.id for entry in call.given.entries]
                 outputs.append(batches.to_delete_batch_result(ids, list(islice(errors, len(ids)))))
-            else:
-                outputs.append(next(errors))
+        else:
+            outputs += result
     return outputs
 
 

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import cast
 
 from cqs.errors import OutcomeUnknown
 from cqs.event_listener import EventListener
 from cqs.queue import Queue
-from cqs.store.interface import Store
+from cqs.store.interface import LocalStore, Store
 
 
-async def delete_from_store(store: Store, listener: EventListener, queue: Queue, addresses: Sequence[int]) -> None:
-    """As the store's `delete`. If the outcome is unknown, also because a stopping server cancelled the call, that is
-    reported to the listener. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
+async def delete_from_store(
+    store: Store, listener: EventListener, parts: Sequence[tuple[Queue, Sequence[int]]]
+) -> None:
+    """As the store's `delete`; several parts need a `LocalStore`. If the outcome is unknown, also because a stopping
+    server cancelled the call, that is reported to the listener. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
     try:
-        await store.delete(queue, addresses)
+        await (store.delete(*parts[0]) if len(parts) == 1 else cast(LocalStore, store).delete_all(parts))
     except (OutcomeUnknown, asyncio.CancelledError):
-        listener.doubtful(queue, addresses)
+        for queue, addresses in parts:
+            listener.doubtful(queue, addresses)
         raise

@@ -273,7 +273,7 @@ class Expiry:
         """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown.
         One that a damaged database can't delete is left, since it would hold up all that expire after it."""
         try:
-            await delete_from_store(self.store, self.listener, queue, addresses)
+            await delete_from_store(self.store, self.listener, [(queue, addresses)])
         except Damaged:
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]

@@ -14,13 +14,14 @@ delete is on its way to the store:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import (
+    CqsError,
     ReceiptHandleExpired,
     ReceiptHandleIsInvalid,
     SqsError,
@@ -31,6 +32,10 @@ from cqs.service.engine import Engine
 
 FENCE_MS = 10_000
 """The least time that a FIFO lease still lasts once its delete has begun."""
+Part = tuple[Queue, Sequence[str], Sequence[Receipt | None]]
+"""A queue or one of its shards, handles, and their receipts; None = the handle is invalid."""
+Errors = list[SqsError | None]
+"""For each handle; None = deleted."""
 
 
 async def delete(engine: Engine, queue: Queue, handle: str) -> None:
@@ -42,7 +47,7 @@ async def delete(engine: Engine, queue: Queue, handle: str) -> None:
         raise error
 
 
-async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
+async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
     """As `delete`, in one commit for each shard. Returns the error for each handle, or None if it was deleted.
     Concurrent deletes of a queue are done as one batch."""
     key = ("delete", queue.uid, queue.version)
@@ -50,66 +55,85 @@ async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> 
     return errors[start : start + len(handles)]
 
 
-def is_joinable(engine: Engine, queue: Queue) -> bool:
-    """Whether `delete_all` may write to it in this step: it is in recent use, and its deletes need no fence."""
-    return not queue.settings.is_fifo and queue.layout is None and engine.coherence.write_path.is_active(queue)
+def find_joinable(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | None:
+    """None if these deletes can't share a commit with those of other queues: they need a fence, or another shard."""
+    if queue.settings.is_fifo or not engine.tuning.is_local:
+        return None
+    receipts, is_own = _read_receipts(engine, queue, handles)
+    return (queue, handles, receipts) if is_own else None
 
 
-def find_addresses(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[int]:
-    """The messages that the handles delete in a joinable queue. Leaves out those about which only `delete` can tell."""
-    read, uid = engine.receipts.read, queue.uid
-    return [
-        receipt.address
-        for handle in handles
-        if (receipt := read(handle, uid)) and receipt.queue_uid == uid and receipt.receive_number != POPPED
-    ]
-
-
-async def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-    """As `delete`, for addresses from `find_addresses`, in one commit of a local store. Raises StoreUnavailable,
-    OutcomeUnknown."""
+async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
+    """Deletes in one commit; if there are several parts, they must be joinable. Returns for each part the errors of its
+    handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
     started_ns = perf_counter_ns()
-    await engine.coherence.write_path.delete_all(parts)
-    took_ns = perf_counter_ns() - started_ns
-    for queue, _ in parts:
-        engine.metrics.queues.meet(queue).delete_times.observe(took_ns)
-
-
-async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
-    read, uid = engine.receipts.read, queue.uid
-    receipts = [read(handle, uid) for handle in handles]
-    for receipt in receipts:
-        if receipt is not None and receipt.queue_uid != uid:
-            numbers = await engine.coherence.router.locate(queue, receipts)
-            pairs = list(zip(handles, receipts, strict=True))
-            return await call_by_shard(queue, numbers, pairs, partial(_delete_in_shard, engine))
-    return await _delete(engine, queue, handles, receipts)
-
-
-async def _delete_in_shard(
-    engine: Engine, shard: Queue, pairs: Sequence[tuple[str, Receipt | None]]
-) -> list[SqsError | None]:
-    return await _delete(engine, shard, [handle for handle, _ in pairs], [receipt for _, receipt in pairs])
-
-
-async def _delete(
-    engine: Engine, queue: Queue, handles: Sequence[str], receipts: Sequence[Receipt | None]
-) -> list[SqsError | None]:
-    started_ns = perf_counter_ns()
-    errors: list[SqsError | None] = [None] * len(handles)
-    if not all(receipts):
-        errors = [None if receipts[index] else ReceiptHandleIsInvalid(handle) for index, handle in enumerate(handles)]
-    leased = {index: one for index, one in enumerate(receipts) if one and one.receive_number != POPPED}
-    if queue.settings.is_fifo and leased:
-        tickets = [Ticket(one.address, one.receive_number) for one in leased.values()]
-        outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
-        for index, outcome in zip(leased, outcomes, strict=True):
-            if outcome is Outcome.STALE:
+    results: list[Errors | CqsError] = []
+    writes: dict[int, tuple[Queue, list[int]]] = {}
+    for number, (queue, handles, receipts) in enumerate(parts):
+        errors: Errors = [None] * len(handles)
+        leased: dict[int, Receipt] = {}
+        for index, receipt in enumerate(receipts):
+            if receipt is None:
+                errors[index] = ReceiptHandleIsInvalid(handles[index])
+            elif receipt.receive_number != POPPED:
+                leased[index] = receipt
+        if queue.settings.is_fifo and leased:
+            for index in await _fence(engine, queue, leased):
                 errors[index] = ReceiptHandleExpired(handles[index])
-    addresses = [one.address for index, one in leased.items() if errors[index] is None]
-    if addresses:
-        current = await engine.coherence.write_path.delete(queue, addresses)
-        if current.storage_id != queue.storage_id:  # purged through another node
-            return await _delete(engine, current, handles, receipts)
-        engine.metrics.queues.meet(queue).delete_times.observe(perf_counter_ns() - started_ns)
+                del leased[index]
+        results.append(errors)
+        if leased:
+            writes[number] = queue, [one.address for one in leased.values()]
+    if not writes:
+        return results
+    currents = await engine.coherence.write_path.delete_all(list(writes.values()))
+    took_ns = perf_counter_ns() - started_ns
+    for number, current in zip(writes, currents, strict=True):
+        queue, handles, receipts = parts[number]
+        if isinstance(current, CqsError):
+            results[number] = current
+        elif current is not queue and current.storage_id != queue.storage_id:  # purged meanwhile
+            (results[number],) = await delete_all(engine, [(current, handles, receipts)])
+        else:
+            engine.metrics.queues.meet(queue).delete_times.observe(took_ns)
+    return results
+
+
+async def _fence(engine: Engine, queue: Queue, leased: Mapping[int, Receipt]) -> list[int]:
+    """Returns the keys of the receipts whose lease is over."""
+    tickets = [Ticket(one.address, one.receive_number) for one in leased.values()]
+    outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
+    return [index for index, outcome in zip(leased, outcomes, strict=True) if outcome is Outcome.STALE]
+
+
+def _read_receipts(engine: Engine, queue: Queue, handles: Sequence[str]) -> tuple[list[Receipt | None], bool]:
+    """Also returns whether all valid ones belong to the queue's first shard."""
+    read, uid = engine.receipts.read, queue.uid
+    receipts, is_own = [], True
+    for handle in handles:
+        receipts.append(receipt := read(handle, uid))
+        if receipt is not None and receipt.queue_uid != uid:
+            is_own = False
+    return receipts, is_own
+
+
+async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
+    receipts, is_own = _read_receipts(engine, queue, handles)
+    if is_own:
+        return _unwrap(await delete_all(engine, [(queue, handles, receipts)]))
+    numbers = await engine.coherence.router.locate(queue, receipts)
+    pairs = list(zip(handles, receipts, strict=True))
+    return await call_by_shard(queue, numbers, pairs, partial(_delete_in_shard, engine))
+
+
+async def _delete_in_shard(engine: Engine, shard: Queue, pairs: Sequence[tuple[str, Receipt | None]]) -> Errors:
+    part = shard, [handle for handle, _ in pairs], [receipt for _, receipt in pairs]
+    return _unwrap(await delete_all(engine, [part]))
+
+
+def _unwrap(results: Sequence[Errors | CqsError]) -> Errors:
+    """Raises what failed the only part."""
+    (errors,) = results
+    if isinstance(errors, CqsError):
+        raise errors
     return errors

@@ -43,13 +43,46 @@ async def receive(
     standard queue), QueueDoesNotExist if the queue is deleted meanwhile, RequestThrottled if too many receives of the
     account wait, Overloaded, StoreUnavailable, and what `is_still_wanted` raises; a pop also OutcomeUnknown,
     UnsupportedOperation."""
+    shares = await receive_for_all(engine, queue, request, 1, is_still_wanted, on_disconnect, may_wait=True)
+    return shares[0] if shares else []
+
+
+def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:
+    """Whether equal receives may share a poll. It is not worth trying while others sleep: the queue is empty."""
+    return queue.layout is None and not (
+        request.attempt_id or queue.is_single_delivery or engine.waiters.count(queue.uid)
+    )
+
+
+async def receive_for_all(
+    engine: Engine,
+    queue: Queue,
+    request: ReceiveRequest,
+    count: int,
+    is_still_wanted: Callable[[], bool] = lambda: True,
+    on_disconnect: OnDisconnect = _ignore_disconnect,
+    *,
+    may_wait: bool = False,
+) -> list[list[Delivery]]:
+    """Serves so many equal receives, and returns the messages of each that has some. Raises as `receive`.
+
+    Several receives must be joinable, and may not wait. Without `may_wait` it polls once if the permit is free. A
+    receive for which it then finds nothing has not been counted, and goes on with `receive`.
+
+    Only a plain queue's receives share a take. Cut into parts, one take would give a FIFO group to two receivers, and a
+    pool's zone the turns of others."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
-    wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
+    each, replace = request.count_max, msgspec.structs.replace
+    if count > 1:
+        request = replace(request, count_max=each * count) if queue.is_plain else replace(request, turns=count)
+    wait_ms = (queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms) if may_wait else 0
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
-    permit, size = request.permit, request.count_max * limits.MESSAGE_SIZE_MAX
+    permit, size = request.permit, each * count * limits.MESSAGE_SIZE_MAX
     try:
         if permit is not None and not is_empty and not permit.try_acquire(size):
+            if not may_wait:
+                return []
             await permit.wait(size)
             if not is_still_wanted():
                 return []
@@ -66,6 +99,8 @@ async def receive(
                 has_missed = engine.waiters.unwatch(queue.uid, missed)
             is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
         deliveries = polled.deliveries
+        if not deliveries and not may_wait:
+            return []
         if not deliveries and wait_ms:
             wait_ms = engine.waiters.limit_wait_ms(wait_ms)
             deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
@@ -77,44 +112,16 @@ async def receive(
     if not deliveries:
         engine.listener.received_nothing(queue)
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
-        return deliveries
+        return []
     engine.metrics.unserved.by_uid.pop(queue.uid, None)
     if queue.layout is not None and not polled.is_from_store:
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
-    return deliveries
-
-
-def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:
-    """Whether `receive_for_all` may be used, and is worth trying: receives that sleep have found the queue empty."""
-    return queue.layout is None and not (
-        request.attempt_id or queue.is_single_delivery or engine.waiters.count(queue.uid)
-    )
-
-
-async def receive_for_all(engine: Engine, queue: Queue, request: ReceiveRequest, count: int) -> list[list[Delivery]]:
-    """The first poll of so many equal, joinable receives, as one. Returns the messages of each that has some. It waits
-    neither for messages nor for its permit. A receive for which it finds nothing has not been counted, and goes on with
-    `receive`. Raises as `poll`.
-
-    Only a plain queue's receives share a take. Cut into parts, one take would give a FIFO group to two receivers, and a
-    pool's zone the turns of others."""
-    each = request.count_max
-    if request.permit is not None and not request.permit.try_acquire(each * count * limits.MESSAGE_SIZE_MAX):
-        return []
-    replace = msgspec.structs.replace
-    request = replace(request, count_max=each * count) if queue.is_plain else replace(request, turns=count)
-    try:
-        polled = await poll(engine, queue, request, lambda: True)
-    except Exception:
-        engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
-        raise
-    found, turns = polled.deliveries, polled.turns
-    if found:
-        engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    if turns is None:
-        return [found[start : start + each] for start in range(0, len(found), each)]
-    return [list(own) for _, own in groupby(found, lambda one: turns[one.received.address])]
+    if (turns := polled.turns) is not None:
+        return [list(own) for _, own in groupby(deliveries, lambda one: turns[one.received.address])]
+    if count == 1:  # A repeated attempt gets all that its first got, however many it asks for.
+        return [deliveries]
+    return [deliveries[start : start + each] for start in range(0, len(deliveries), each)]
 
 
 async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], attempt_id: str = "") -> None:

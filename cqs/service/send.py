@@ -40,6 +40,9 @@ from cqs.service.pools import send as pool_send
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 
+Part = tuple[Queue, str, Sequence[MessageInput]]
+"""A queue or one of its shards, a sender's id, and messages that have passed `check`."""
+
 
 class Sent(msgspec.Struct, frozen=True, gc=False):
     """The result of a send; "" and 0 = not applicable."""
@@ -127,30 +130,36 @@ def check(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
 
 
 def is_joinable(engine: Engine, queue: Queue) -> bool:
-    """Whether `send_all` may write to it: a plain standard queue in a local store."""
+    """Whether its sends may share a commit with those of other queues: a plain standard queue in a local store."""
     return queue.is_plain and engine.tuning.is_local
 
 
-async def send_all(engine: Engine, parts: Sequence[tuple[Queue, str, Sequence[MessageInput]]]) -> list[Sent]:
-    """As `send`, in one commit of a local store. Each part has a joinable queue, a sender's id and messages that have
-    passed `check`. Results in order. Raises StoreUnavailable, OutcomeUnknown."""
-    stored = await store_all(engine, parts)
-    return _build_results(stored, [message.address for message in stored], [0] * len(stored))
-
-
-async def store_all(engine: Engine, parts: Sequence[tuple[Queue, str, Sequence[MessageInput]]]) -> list[Message]:
-    """As `send_all`, for a caller that needs no digests."""
+async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
+    """Stores the parts in one commit; if there are several, their queues must be joinable. Results in order; only a
+    pool's can be errors. Raises as `send`."""
     started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
-    appends = []
+    appends, messages = [], list[Message]()
     for queue, sender_id, inputs in parts:
         addresses = write_path.allocate_addresses(queue, len(inputs))
-        appends.append((queue, _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)))
-    await write_path.append_all(appends)
-    took_ns, stored = perf_counter_ns() - started_ns, list[Message]()
-    for queue, messages in appends:
-        stored += messages
+        own = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
+        appends.append((queue, own))
+        messages += own
+    sent: Sequence[Sent | SqsError]
+    if queue.settings.is_fifo:
+        sent = await _append_in_order(engine, queue, messages)
+    elif queue.pool is not None and not engine.tuning.is_strict:
+        sent = await _append_to_pool(engine, queue, messages)
+    else:
+        await write_path.append_all(appends)
+        addresses = [message.address for message in messages]
+        if needs_digests:
+            sent = _build_results(messages, addresses, [0] * len(messages))
+        else:
+            sent = [Sent(message_id, "") for message_id in texts_of(addresses)]
+    took_ns = perf_counter_ns() - started_ns
+    for queue, _ in appends:
         engine.metrics.queues.meet(queue).send_times.observe(took_ns)
-    return stored
+    return sent
 
 
 def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
@@ -183,49 +192,41 @@ def _route(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
 ) -> Awaitable[Sequence[Sent | SqsError]]:
     if queue.layout is None:
-        return send_checked(engine, queue, inputs, sender_id)
+        return _send_to_shard(engine, queue, inputs, sender_id)
     numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
     engine.meter.count_sends(queue, producer, numbers, map(message_rules.size_of, inputs))
-    return call_by_shard(queue, numbers, inputs, partial(send_checked, engine, sender_id=sender_id))
+    return call_by_shard(queue, numbers, inputs, partial(_send_to_shard, engine, sender_id=sender_id))
 
 
-async def send_checked(
+async def _send_to_shard(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
 ) -> Sequence[Sent | SqsError]:
-    """As `send_each`, to one shard, for messages that have passed `check`. Concurrent sends of one sender are stored as
-    one batch, unless one may have to wait for an id or a key."""
-    started_ns, store = perf_counter_ns(), partial(_store, engine, queue, sender_id)
+    """Concurrent sends of one sender are stored as one batch, unless one may have to wait for an id or a key."""
     if queue.settings.is_fifo or queue.pool is not None:
-        sent = await store(inputs)
-    else:
-        key, size = ("send", queue.storage_id, queue.version, sender_id), 0
-        for given in inputs:
-            size += message_rules.size_of(given) if given.attributes else len(given.body)
-        sent, start = await engine.coalescer.call(key, inputs, store, size)
-        sent = sent[start : start + len(inputs)]
-    engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
-    return sent
+        return await send_all(engine, [(queue, sender_id, inputs)])
+    key, size = ("send", queue.storage_id, queue.version, sender_id), 0
+    for given in inputs:
+        size += message_rules.size_of(given) if given.attributes else len(given.body)
+    sent, start = await engine.coalescer.call(
+        key, inputs, lambda joined: send_all(engine, [(queue, sender_id, joined)]), size
+    )
+    return sent[start : start + len(inputs)]
 
 
-async def _store(
-    engine: Engine, queue: Queue, sender_id: str, inputs: Sequence[MessageInput]
-) -> Sequence[Sent | SqsError]:
-    write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
-    addresses = write_path.allocate_addresses(queue, len(inputs))
-    messages = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
-    if queue.settings.is_fifo:
-        by_group = queue.settings.dedup_scope is DedupScope.GROUP
-        requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
-        claims = await engine.coherence.fifo_path.append(queue, messages, requests, limits.DEDUP_WINDOW_MS)
-        return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
-    if queue.pool is not None and not engine.tuning.is_strict:
-        stored = await pool_send.append(engine, queue, messages)
-        return [
-            one if isinstance(one, SqsError) else own if one.message_id == own.message_id else _as_duplicate(own, one)
-            for one, own in zip(stored, _build_results(messages, addresses, [0] * len(messages)), strict=True)
-        ]
-    await write_path.append(queue, messages)
-    return _build_results(messages, addresses, [0] * len(messages))
+async def _append_in_order(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent]:
+    by_group = queue.settings.dedup_scope is DedupScope.GROUP
+    requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
+    claims = await engine.coherence.fifo_path.append(queue, messages, requests, limits.DEDUP_WINDOW_MS)
+    return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
+
+
+async def _append_to_pool(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:
+    stored = await pool_send.append(engine, queue, messages)
+    results = _build_results(messages, [message.address for message in messages], [0] * len(messages))
+    return [
+        one if isinstance(one, SqsError) else own if one.address == message.address else _as_duplicate(own, one)
+        for one, message, own in zip(stored, messages, results, strict=True)
+    ]
 
 
 def _as_duplicate(sent: Sent, first: Message) -> Sent:

@@ -21,10 +21,11 @@ from cqs.api.request import RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.cache.interface import State
 from cqs.errors import AccessDenied, OutcomeUnknown, StoreBehind, StoreUnavailable
+from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
-from tests.engine import make_bench, until
+from tests.engine import make_bench, spy_on_commits, until
 from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
 
 
@@ -65,8 +66,8 @@ class Site:
             bench.engine, access or OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(), **parts
         )
         self.pipeline = pipeline.Pipeline(self.dispatcher, asyncio.get_running_loop())
-        self.appends = bench.store.append_all = mock.AsyncMock(wraps=bench.store.append_all)
-        self.deletes = bench.store.delete_all = mock.AsyncMock(wraps=bench.store.delete_all)
+        self.appends = spy_on_commits(bench.store, "append")
+        self.deletes = spy_on_commits(bench.store, "delete")
         return self
 
     def offer(self, action, name, *headers, **members):
@@ -326,6 +327,28 @@ async def test_a_failed_commit_fails_all_its_calls(error, doubts):
     assert (await site.bench.counts(site.queues[2])).in_flight == 1
     assert site.bench.engine.metrics.calls.by_action["SendMessage"].failures == {"ServiceUnavailable": 2}
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
+
+
+async def test_what_is_wrong_with_one_delete_of_a_commit_fails_no_other():
+    site = await Site().open()
+    handles = []
+    for queue in site.queues[:3]:
+        await site.bench.send(queue, "x")
+        handles += [one.handle for one in await site.bench.receive(queue)]
+
+    async def delete_and_purge_meanwhile(parts):
+        site.deletes.side_effect = None
+        await queues.delete(site.bench.engine, site.queues[0])
+        await queues.purge(site.bench.engine, site.queues[1])
+        return mock.DEFAULT
+
+    site.deletes.side_effect = delete_and_purge_meanwhile
+    calls = [site.offer("DeleteMessage", f"q{number}", ReceiptHandle=one) for number, one in enumerate(handles)]
+    calls.append(site.offer("DeleteMessage", "q2", ReceiptHandle="nonsense"))
+
+    assert await list_codes(calls) == ["AWS.SimpleQueueService.NonExistentQueue", "", "", "ReceiptHandleIsInvalid"]
+    assert len(site.deletes.await_args_list[0].args[0]) == 3 and not any(one.task for one in calls)
+    assert await site.bench.stored(site.queues[2]) == []
 
 
 async def test_nothing_is_answered_or_received_before_the_commit_and_a_cancelled_one_is_in_doubt():

@@ -108,7 +108,7 @@ class PopPath:
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:
-                await delete_from_store(self.store, self.listener, queue, addresses)
+                await delete_from_store(self.store, self.listener, [(queue, addresses)])
         except CqsError:
             await self.releases.release(queue, taken, "")
             raise

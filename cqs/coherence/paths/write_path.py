@@ -14,9 +14,8 @@ Receives that wait on this node are woken here; the cache notifies only the othe
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import cast
 
 from cqs.clock import Clock
@@ -30,7 +29,7 @@ from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
-from cqs.errors import OutcomeUnknown, StoreUnavailable, after_a_write
+from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.message import Message
@@ -70,28 +69,23 @@ class WritePath:
         is_cached = shard in self.epochs and shard not in self.dirty
         return self.addresses.take(count, self.store.rows, is_common=is_cached)
 
-    async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        """Adds messages to a standard queue; durable when it returns. Raises ServiceUnavailable or QueueDoesNotExist if
-        another node purged or deleted the queue meanwhile."""
-        await self._append([(queue, messages)], partial(self.store.append, queue, messages))
+    def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:
+        """`append_all` with one part."""
+        return self.append_all([(queue, messages)])
 
     def is_active(self, queue: Queue) -> bool:
         """Whether an append that begins in this step needs no preparation."""
         return shard_of(queue) in self.idle.written
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        """As `append`, in one commit of a `LocalStore`."""
-        await self._append(parts, partial(cast(LocalStore, self.store).append_all, parts))
-
-    async def _append(
-        self, parts: Sequence[tuple[Queue, Sequence[Message]]], write: Callable[[], Awaitable[None]]
-    ) -> None:
+        """Adds messages to standard queues in one commit; durable when it returns. Several parts need a `LocalStore`.
+        Raises ServiceUnavailable or QueueDoesNotExist if another node purged or deleted a queue meanwhile."""
         for queue, _ in parts:
             if not self.is_active(queue):
                 await self.activate(queue)
         epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in parts]
         try:
-            await write()
+            await (self.store.append(*parts[0]) if len(parts) == 1 else cast(LocalStore, self.store).append_all(parts))
         except (OutcomeUnknown, asyncio.CancelledError):
             for queue, messages in parts:
                 self.record_in_doubt(queue, [message.address for message in messages])
@@ -120,11 +114,19 @@ class WritePath:
                     await self.registry_sync.check_not_purged(queue)
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> Queue:
-        """Deletes messages; when it returns, no node delivers them any more. Idempotent. A crash between store and
-        cache causes at most one redelivery.
+        """`delete_all` with one part, whose error it raises."""
+        (current,) = await self.delete_all([(queue, addresses)])
+        if isinstance(current, CqsError):
+            raise current
+        return current
 
-        Returns the queue as it is now, or raises QueueDoesNotExist. If another node purged it, the messages of its new
-        generation have not been touched, and the caller must repeat the call:
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> list[Queue | CqsError]:
+        """Deletes messages in one commit; when it returns, no node delivers them any more. Several parts need a
+        `LocalStore`. Idempotent. A crash between store and cache causes at most one redelivery.
+
+        Returns each queue as it is now, or what failed for it alone after the commit, such as QueueDoesNotExist. If
+        another node purged it, the messages of its new generation have not been touched, and the caller must repeat the
+        call:
 
             node A                        node B, which has not learned of it      without reading the queue again
             ──────                        ───────────────────────────────────      ───────────────────────────────
@@ -133,8 +135,17 @@ class WritePath:
                                           deletes m in generation 3: nothing
                                           generation 4: deletes m there            acknowledged, and m is redelivered
         """
-        begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
-        await delete_from_store(self.store, self.listener, queue, addresses)
+        begun_ms = self.clock.now_ms()
+        await delete_from_store(self.store, self.listener, parts)
+        results: list[Queue | CqsError] = []
+        for queue, addresses in parts:
+            try:
+                results.append(await self._finish_delete(queue, addresses, begun_ms if queue.settings.is_fifo else 0))
+            except CqsError as error:
+                results.append(error)
+        return results
+
+    async def _finish_delete(self, queue: Queue, addresses: Sequence[int], begun_ms: int) -> Queue:
         current = queue
         try:
             removed = await self.updates.remove(queue, addresses)
@@ -157,15 +168,3 @@ class WritePath:
                     f"it. Delete it again. {error}"
                 ) from error
         return current
-
-    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-        """As `delete`, in one commit of a `LocalStore`, for standard queues."""
-        try:
-            await cast(LocalStore, self.store).delete_all(parts)
-        except (OutcomeUnknown, asyncio.CancelledError):
-            for queue, addresses in parts:
-                self.listener.doubtful(queue, addresses)
-            raise
-        for queue, addresses in parts:
-            await self.updates.remove(queue, addresses)
-            self.listener.deleted(queue, addresses)

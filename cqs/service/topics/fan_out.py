@@ -29,7 +29,7 @@ from cqs.auth.topics import may_deliver
 from cqs.errors import AccessDenied, QueueDoesNotExist, ServiceUnavailable, SqsError
 from cqs.identity import Mode
 from cqs.queue import Queue, name_of_arn
-from cqs.service import message_rules, send
+from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import joint_send, kept
@@ -119,8 +119,7 @@ class FanOut:
             return inputs
         inputs = fit_groups(self.compiled.topic, queue, [one.build_input(subscription, None) for one in envelopes])
         try:
-            for given in inputs:
-                message_rules.check(given, queue.settings)
+            inputs = [send.check(self.engine, queue, given) for given in inputs]
         except SqsError:
             return []
         if key:

@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import cast
 
-from cqs.ids import texts_of
 from cqs.queue import Queue
 from cqs.service import send
 from cqs.service.engine import Engine
@@ -39,7 +39,8 @@ async def _store(engine: Engine, sender_id: str, publishes: Sequence[Sequence[Pa
         for queue, inputs in parts:
             # By identity: a queue that was changed or purged between two publishes is another object.
             batches.setdefault(id(queue), (queue, sender_id, []))[2].extend(inputs)
-    ids = texts_of([message.address for message in await send.store_all(engine, list(batches.values()))])
+    sent = await send.send_all(engine, list(batches.values()), needs_digests=False)
+    ids = [one.message_id for one in cast("Sequence[send.Sent]", sent)]
     starts, total = {}, 0
     for key, (_, _, batch) in batches.items():
         starts[key], total = total, total + len(batch)

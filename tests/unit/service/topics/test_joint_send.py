@@ -1,7 +1,6 @@
 """The publishes of one iteration share a write of a local store."""
 
 import asyncio
-from unittest import mock
 
 import pytest
 
@@ -9,14 +8,14 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.topic import CopyOutcome
-from tests.engine import make_bench
+from tests.engine import make_bench, spy_on_commits
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
 
 
 @pytest.fixture
 async def bench():
     bench = await make_bench(tuning=Tuning(is_local=True))
-    bench.store.append_all = mock.AsyncMock(wraps=bench.store.append_all)
+    spy_on_commits(bench.store, "append")
     return bench
 
 
