@@ -92,7 +92,8 @@ class PoolReadyQueue:
             if zone is None:
                 return None
             self._zone, self._visited = zone, 0
-        (item,) = self.sets[State.READY].page(self._zone, b"", 1)
+        item = self.sets[State.READY].first(self._zone)
+        assert item is not None
         entry = self._find(item)
         self._ages.remove(_to_age(entry))
         self._remove(State.READY, entry)
