@@ -213,11 +213,14 @@ class Pipeline:
             handles = [entry.receipt_handle for call in group.calls for entry in _list_entries(call)]
         else:
             handles = [call.given.receipt_handle for call in group.calls]
-        if part := delete.find_joinable(self._engine, queue, handles):
-            joined.append(_Write(group, part))
+        part = delete.find_part(self._engine, queue, handles)
+        if part is None:
+            raise _NotJoinable
+        write = _Write(group, part)
+        if delete.is_joinable(self._engine, queue):
+            joined.append(write)
         else:
-            write = _Write(group, None)
-            self._start(self._commit([write], self._delete_apart(write, queue, handles), started_ns), [group])
+            self._start(self._commit([write], self._delete([write]), started_ns), [group])
 
     def _create_permit(self, group: _Group) -> Permit:
         return self._dispatcher.admission.create_permit(
@@ -229,9 +232,6 @@ class Pipeline:
 
     async def _delete(self, writes: Sequence[_Write]) -> list[_Output]:
         return _to_delete_outputs(writes, await delete.delete_all(self._engine, [write.part for write in writes]))
-
-    async def _delete_apart(self, write: _Write, queue: Queue, handles: Sequence[str]) -> list[_Output]:
-        return _to_delete_outputs([write], [await delete.delete_batch(self._engine, queue, handles)])
 
     async def _commit(self, writes: Sequence[_Write], acting: Awaitable[list[_Output]], started_ns: int) -> None:
         """What `acting` raises fails all the calls; an error among its outputs fails only that call."""

@@ -55,12 +55,15 @@ async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> 
     return errors[start : start + len(handles)]
 
 
-def find_joinable(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | None:
-    """None if these deletes can't share a commit with those of other queues: they need a fence, or another shard."""
-    if queue.settings.is_fifo or not engine.tuning.is_local:
-        return None
+def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | None:
+    """None if a handle is of another shard than the first."""
     receipts, is_own = _read_receipts(engine, queue, handles)
     return (queue, handles, receipts) if is_own else None
+
+
+def is_joinable(engine: Engine, queue: Queue) -> bool:
+    """Whether its deletes may share a commit with those of other queues: they need no fence, and the store is local."""
+    return not queue.settings.is_fifo and engine.tuning.is_local
 
 
 async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
