@@ -85,6 +85,7 @@ jobs:
       - uses: actions/upload-pages-artifact@v4
         with:
           path: build/site
+          retention-days: 30 # as long as a failed job can be run again; the default is one day
 
   image:
     needs: [test, build]
