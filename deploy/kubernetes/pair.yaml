@@ -37,7 +37,8 @@ spec:
   replicas: 2
   serviceName: cqs-servers
   podManagementPolicy: Parallel
-  # An update ends the second pod only when the first has had time to rehearse a takeover.
+  # Time for an updated pod to rehearse a takeover. With Parallel, some versions of Kubernetes ignore it, and only the
+  # other pod's preStop gives that time.
   minReadySeconds: 15
   selector: {matchLabels: {app: "cqs"}}
   template:

@@ -4,13 +4,14 @@
 setup: embedded
 
 image:
-  # Required: where you have pushed the image.
+  # Required: where you have pushed the image, without its tag.
   repository: ""
   # Empty: the chart's appVersion.
   tag: ""
   pullSecrets: []
 
 # Settings of CQS by their names, such as `log_level: debug`. A cluster needs `cassandra` and `redis`.
+# Put `account` in quotes, or YAML drops its leading zeros. `auth: open` also needs `open_to_network: true`.
 settings:
   auth: signed
 # The text of a TOML file for CQS, in which you can declare queues and topics.
@@ -73,5 +74,5 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 serviceAccountName: ""
-# More variables, in the form of Kubernetes, such as OTEL_EXPORTER_OTLP_ENDPOINT.
+# More variables, in the form of Kubernetes, such as {name: PGCONNECT_TIMEOUT, value: "5"}.
 env: []

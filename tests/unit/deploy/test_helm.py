@@ -172,6 +172,7 @@ def test_the_packaged_chart_has_our_alerts_for_the_job_that_it_scrapes(program, 
     ("values", "words"),
     [
         ({"image": {"repository": ""}}, "Set image.repository"),
+        ({"image": {"repository": "registry.invalid:5000/cqs:1.2.3"}}, "image.tag"),
         ({"replicas": 2}, "replicas"),
         ({"setup": "three"}, "setup"),
         ({"settings": {"master_key": "x"}}, "master_key is a secret"),

@@ -4,6 +4,9 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" .Release.Name) }}
 {{- fail "The release's name becomes a Service's: begin with a letter, and use at most 45 letters, digits and hyphens." }}
 {{- end }}
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
+{{- fail "image.repository ends in a tag or a digest. Put that in image.tag, as TAG or TAG@DIGEST." }}
+{{- end }}
 {{- range list "master_key" "metrics_token" "postgres" "redis_password" "cassandra_password" }}
 {{- if has . $given }}{{ fail (printf "%s is a secret. Put it in the Secret, and its key in secret.files.%s_file." . .) }}{{ end }}
 {{- end }}
