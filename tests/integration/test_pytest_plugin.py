@@ -42,7 +42,7 @@ def test_examples_of_the_manual_pass_under_xdist(run_pytest):
     pages = (ROOT / "README.md").read_text() + (ROOT / "docs/guides/testing.md").read_text()
     examples = [code for code in re.findall(r"```python\n(.*?)```", pages, re.DOTALL) if "(cqs_server)" in code]
 
-    assert len(examples[0].splitlines()) == 5
+    assert len(examples[0].splitlines()) == 7
     assert run_pytest("\n".join(examples), "-n", "2").startswith("2 passed")
 
 
