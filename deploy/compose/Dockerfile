@@ -3,7 +3,7 @@
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.14-slim AS build
 COPY . /source
-RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra]"
+RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra,otel]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
 FROM python:3.14-slim
