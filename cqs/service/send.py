@@ -135,8 +135,8 @@ def is_joinable(engine: Engine, queue: Queue) -> bool:
 
 
 async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
-    """Stores the parts in one commit; if there are several, their queues must be joinable. Results in order; only a
-    pool's can be errors. Raises as `send`."""
+    """Stores one part, or several whose queues are joinable, in one commit. Results in order; only a pool's can be
+    errors. Raises as `send`."""
     started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
     appends, messages = [], list[Message]()
     for queue, sender_id, inputs in parts:
@@ -144,6 +144,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
         own = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
         appends.append((queue, own))
         messages += own
+    queue = parts[0][0]
     sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         sent = await _append_in_order(engine, queue, messages)
