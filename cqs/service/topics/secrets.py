@@ -26,6 +26,7 @@ class SecretsCheck:
     def __init__(self, engine: Engine, *, is_shared: bool) -> None:
         self._engine, self._grace_s = engine, GRACE_S if is_shared else 0
         self._older_seen_s = engine.clock.monotonic_s()
+        engine.signing_keys.may_seal_first = not is_shared
         self.trouble = ""
         """As a sentence; "" = none."""
 
@@ -43,10 +44,11 @@ class SecretsCheck:
         """Returns whether nothing is left to wait for. Raises StoreUnavailable, OutcomeUnknown."""
         engine, topics, locked = self._engine, [], []
         if await engine.cluster.find_nodes_without(SEALED_SECRETS):
-            self._older_seen_s = engine.clock.monotonic_s()
+            self._older_seen_s, engine.signing_keys.may_seal_first = engine.clock.monotonic_s(), False
             return False
         await engine.sealer.refresh()
-        if not engine.sealer.is_in_use and engine.clock.monotonic_s() - self._older_seen_s < self._grace_s:
+        engine.signing_keys.may_seal_first = engine.clock.monotonic_s() - self._older_seen_s >= self._grace_s
+        if not (engine.sealer.is_in_use or engine.signing_keys.may_seal_first):
             return False
         with suppress(UnsupportedOperation):
             topics = await engine.store.list_topics()

@@ -89,6 +89,9 @@ class SigningKeys:
         self._store, self._sealer = store, sealer
         self._key: SigningKey | None = None
         self._lock = asyncio.Lock()
+        self.may_seal_first = True
+        """Whether the key may be the store's first sealed secret, which locks out older servers. Any publish can create
+        the key, so `SecretsCheck` says no while one of them may only be restarting."""
 
     async def find(self) -> SigningKey | None:
         """None if no node has needed it yet, or it can't be decrypted."""
@@ -159,7 +162,10 @@ class SigningKeys:
     async def _seal(self, entry: str) -> str:
         """Unchanged if it is sealed, or can't be."""
         private, mark, rest = entry.partition(_CERTIFICATE)
-        sealed = b"" if private.startswith(_SEALED) else await self._sealer.seal(private, _OWNER)
+        if private.startswith(_SEALED):
+            return entry
+        await self._sealer.refresh()
+        sealed = await self._sealer.seal(private, _OWNER) if self.may_seal_first or self._sealer.is_in_use else b""
         return f"{_SEALED}{b64encode(sealed).decode()}\n{mark}{rest}" if sealed else entry
 
 

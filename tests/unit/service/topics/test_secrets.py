@@ -70,6 +70,22 @@ async def test_a_shared_store_gives_an_older_server_time_to_restart(bench):
         bench.clock.advance_ms(GRACE_S * 1_000)
 
 
+@pytest.mark.parametrize("is_created_at_once", [True, False])
+async def test_the_signing_key_locks_out_no_older_server_that_may_be_restarting(bench, is_created_at_once):
+    engine = rebuild(bench.engine, sealer=Sealer(master=MASTER))
+    check = SecretsCheck(engine, is_shared=True)
+    if is_created_at_once:
+        await engine.signing_keys.find_or_create()
+    assert not await check.check() and not engine.sealer.is_in_use
+
+    bench.clock.advance_ms(GRACE_S * 1_000)
+    assert await check.check()
+    await engine.signing_keys.find_or_create()
+
+    stored = await bench.store.keep_signing_key("")
+    assert stored and "PRIVATE KEY" not in stored
+
+
 @pytest.mark.parametrize("is_given_anew", [True, False])
 async def test_copies_wait_for_the_password_and_are_kept_before_they_expire(bench, is_given_anew):
     store, calls, check = MemoryIdentities(), Calls(bench), SecretsCheck(bench.engine, is_shared=False)
