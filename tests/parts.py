@@ -19,6 +19,7 @@ PARTS = {
     "sdk": r"sdk/",
     "compat": r"compat/",
     "image": r"integration/test_built_image\.py",
+    "integration-audits": r"integration/test_audit",
     "integration": r"integration/",
     "backends": r"contract/|property/",
     "lowest-versions": r"versions/.*lowest",

@@ -261,7 +261,9 @@ def test_a_large_answer_waits_at_the_active_server_and_returns_if_its_client_han
 @extended
 async def test_a_burst_through_a_standby_with_tls_is_served(start, tmp_path):
     tls, file = certificate(f"{tmp_path}/tls").client, f"{tmp_path}/tls.pem"
-    _, second = (start(name, "--tls-cert", file, "--tls-key", file) for name in ("first", "second"))
+    start("first", "--tls-cert", file, "--tls-key", file)
+    # The first connection is silent until the last is open, which takes long on a busy machine.
+    second = start("second", "--tls-cert", file, "--tls-key", file, "--header-timeout", "3600s")
     port = urlsplit(second.endpoint).port
     opened = [await asyncio.open_connection("127.0.0.1", port, ssl=tls) for _ in range(800)]
 
