@@ -59,7 +59,7 @@ _log = structlog.get_logger("cqs.pop")
 @dataclass(eq=False, kw_only=True)
 class PopPath:
     """The listener hears of a pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both.
-    `began_s` is from before the take, by the monotonic clock."""
+    What a pop releases lacks that mark. `began_s` is from before the take, by the monotonic clock."""
 
     clock: Clock
     store: Store
@@ -103,7 +103,7 @@ class PopPath:
             return taken
         try:
             taken = await self.read_path.hold_damaged(queue, await self._read_contents(queue, taken), "")
-            found = [one for one in taken if one.message is not None]
+            found = [replace(one, is_pop=True) for one in taken if one.message is not None]
             may_delete = await self._is_arbiter(queue) and self._is_within(began_s, LEASE_MS // 2) and is_wanted()
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
@@ -134,14 +134,13 @@ class PopPath:
         return won
 
     async def _read_contents(self, queue: Queue, taken: Sequence[Received]) -> list[Received]:
-        """As pops; those that the store lacks or can't read have no contents. It is read only if the cache lacks
-        some."""
+        """Those that the store lacks or can't read have no contents. It is read only if the cache lacks some."""
         addresses = [one.address for one in taken]
         if all(one.message for one in taken):
             stored = await self.store.filter_stored(queue, addresses)
-            return [replace(one, is_pop=True) if one.address in stored else replace(one, message=None) for one in taken]
+            return [one if one.address in stored else replace(one, message=None) for one in taken]
         read = {one.address: one for one in await self.store.read(queue, addresses)}
-        return [replace(one, message=read.get(one.address), is_pop=True) for one in taken]
+        return [replace(one, message=read.get(one.address)) for one in taken]
 
     async def _remove(self, queue: Queue, deleted: Sequence[Received], began_s: float) -> list[Received]:
         """Removes the messages from the cache, and returns those that are this pop's. One call each, since a remove

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 import pytest
@@ -222,6 +223,32 @@ async def test_client_that_is_gone_or_no_longer_allowed_pops_nothing():
     with pytest.raises(AccessDenied):
         await pop(a, queue, is_wanted=deny)
     assert await pop(b, queue) == ["m"]
+
+
+@both_kinds
+@pytest.mark.parametrize(
+    ("call", "error", "is_lost"),
+    [
+        ("client", AccessDenied, False),
+        ("delete", StoreUnavailable, False),
+        ("delete", OutcomeUnknown, False),
+        ("remove", CacheUnavailable, True),
+    ],
+)
+async def test_only_a_deleted_message_is_reported_as_lost_to_its_pop(name, call, error, is_lost, monkeypatch):
+    """The audit excuses the loss of a message that was given back with `is_pop`."""
+    town, a, _, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    given_back = []
+    monkeypatch.setattr(a.listener, "given_back", lambda _, received: given_back.extend(received))
+    if call != "client":
+        (town.store if call == "delete" else town.cache).fail(call, error("down"))
+
+    with suppress(error):
+        assert await pop(a, queue, is_wanted=lambda: call != "client") == []
+
+    assert [one.is_pop for one in given_back] == [is_lost]
+    assert len(await a.stored(queue)) == (0 if is_lost else 1)
 
 
 async def test_release_does_not_bring_a_popped_message_back():
