@@ -176,7 +176,11 @@ def read_body(answer):
 
 
 def shut_down(client):
+    """OpenSSL answers an end without close_notify with an alert, which this client can no longer send. Python 3.14
+    then raises the error of that write, where 3.11 reports the end."""
     socket.socket.shutdown(client, socket.SHUT_WR)
+    if isinstance(client, ssl.SSLSocket):
+        client.recv = functools.partial(_receive_until, BrokenPipeError, client.recv)
 
 
 def notify_close(client):
@@ -188,11 +192,11 @@ def notify_close(client):
     with suppress(ssl.SSLWantReadError):
         client.unwrap()
     client.settimeout(ANSWER_S_MAX)
-    client.recv = functools.partial(_receive_until_notified, client.recv)
+    client.recv = functools.partial(_receive_until, ssl.SSLZeroReturnError, client.recv)
 
 
-def _receive_until_notified(receive, size):
-    with suppress(ssl.SSLZeroReturnError):
+def _receive_until(end, receive, size):
+    with suppress(end):
         return receive(size)
 
 
