@@ -24,6 +24,9 @@ ATTRIBUTES = {
     "price": {"DataType": "Number.euro", "StringValue": "1.5"},
 }
 COUNT = 150
+GROUPS = {"elasticmq": 3, "moto": 10}
+"""With ten groups, a batch has one message of each. If it has several, moto 5.2 delivers the last of them first after
+their visibility timeout, whoever the consumer is."""
 
 
 def wait_until(condition):
@@ -51,7 +54,7 @@ def source(request, tmp_path):
             peer.kill()
 
 
-def fill(sqs):
+def fill(sqs, groups):
     dead = sqs.create_queue(QueueName="dead")["QueueUrl"]
     arn = sqs.get_queue_attributes(QueueUrl=dead, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
     redrive = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 5})
@@ -62,7 +65,7 @@ def fill(sqs):
         entries = [{"Id": str(number), "MessageBody": str(number)} for number in range(start, start + 10)]
         sqs.send_message_batch(QueueUrl=jobs, Entries=entries)
     for number in range(COUNT):
-        group, body = str(number % 3), str(number)
+        group, body = str(number % groups), str(number)
         sqs.send_message(QueueUrl=steps, MessageBody=body, MessageGroupId=group, MessageDeduplicationId=body)
     sqs.send_message(QueueUrl=jobs, MessageBody=str(COUNT), DelaySeconds=3)
 
@@ -93,7 +96,8 @@ def test_the_dry_run_names_what_the_real_run_leaves_out(source, request):
         assert [one.body for page in peek_pages(target, target.queue_url("plain"), "ready") for one in page] == ["a"]
 
 
-def test_a_killed_migration_is_repeated_and_loses_nothing(source, tmp_path):
+def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_path):
+    groups = GROUPS[request.node.callspec.params["source"]]
     (tmp_path / "config").write_text("[profile old]\nregion=us-east-1\naws_access_key_id=a\naws_secret_access_key=b\n")
     env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "CQS_"))} | {
         "AWS_CONFIG_FILE": str(tmp_path / "config"),
@@ -102,7 +106,7 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, tmp_path):
     }
     keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
     with closing(boto3.client("sqs", "us-east-1", endpoint_url=source, **keys)) as sqs:
-        fill(sqs)
+        fill(sqs, groups)
     cqs = [sys.executable, "-m", "cqs"]
     signing = env | {name.upper(): value for name, value in keys.items()}
     export = subprocess.run([*cqs, "export", "--endpoint", source], env=signing, capture_output=True, text=True)
@@ -128,9 +132,9 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, tmp_path):
         assert set(jobs) == set(range(COUNT + 1)) and len(jobs) <= COUNT + 1 + 10 * THREADS
         steps = sorted(peek("steps.fifo"), key=lambda one: int(one.attributes["SequenceNumber"]))
         assert len(steps) <= COUNT + 10
-        for group in range(3):
+        for group in range(groups):
             bodies = [int(one.body) for one in steps if one.attributes["MessageGroupId"] == str(group)]
-            assert list(dict.fromkeys(bodies)) == list(range(group, COUNT, 3))
+            assert list(dict.fromkeys(bodies)) == list(range(group, COUNT, groups))
         letter = peek("dead")[0]
         assert (letter.body, letter.message_attributes["blob"].binary_value) == ("é" * 100_000, bytes(range(256)))
         assert letter.message_attributes["price"].data_type == "Number.euro"
