@@ -271,6 +271,15 @@ def test_missing_message_is_lost_unless_a_pop_of_its_queue_was_interrupted_after
     assert lost(Story("single").pop(-1, error="503")) == 1
 
 
+def test_loss_says_when_a_node_withheld_the_message() -> None:
+    verdict = Story("single").send(1, 2).fault(1, 2).withhold(0.5, 1).withhold(7.5, 2).judge(settle_s=5)
+
+    assert verdict.problems == [
+        "single 1 (m1) is lost: never received, and withheld by a pop at no fault",
+        "single 2 (m2) is lost: never received, and withheld by a pop 5.5 s after a fault",
+    ]
+
+
 def test_interrupted_pop_accounts_for_one_batch() -> None:
     verdict = Story("single").send(*range(25)).pop(1, error="503").pop(2, error="503").judge()
 

@@ -134,6 +134,7 @@ class _Facts:
         self.withheld = {
             (one.queue, one.message_id) for one in history.withheld if self.is_across_fault(one.at_s, one.at_s)
         }
+        self._withheld_s = {(one.queue, one.message_id): one.at_s for one in history.withheld}
         self._failed_pops = [one for one in history.calls if POPS.get(one.queue) == one.action and not one.is_done]
         self._isolated = history.isolated
         self._edges_s = [at_s for fault in history.faults for at_s in (fault.started_s, fault.ended_s)]
@@ -142,6 +143,13 @@ class _Facts:
         """When the pops ended that reached a node and failed, the last one first. A 4xx deletes nothing."""
         pops = [one for one in self._failed_pops if one.queue == queue and one.error[:1] != "4" and one.error != UNSENT]
         return sorted((one.ended_s for one in pops), reverse=True)
+
+    def describe_withholding(self, message: _Id) -> str:
+        """For the note about a loss; empty unless a node logged the message as withheld."""
+        if (at_s := self._withheld_s.get(message)) is None:
+            return ""
+        edges_s = [one for one in self._edges_s if one <= at_s]
+        return ", and withheld by a pop " + (f"{at_s - max(edges_s):.1f} s after a fault" if edges_s else "at no fault")
 
     def may_miss_lease(self, before: Receive, receive: Receive) -> bool:
         """Whether `receive` may not have known of the lease of `before`: on a standard queue and across a fault, that
@@ -206,6 +214,7 @@ def _judge_losses(facts: _Facts, verdict: Verdict) -> None:
         elif not facts.is_seen_off((queue, send.message_id)):
             verdict.lost += 1
             seen = f"received {len(receives)} times, never deleted" if receives else "never received"
+            seen += facts.describe_withholding((queue, send.message_id))
             verdict.note(f"{queue} {number} ({send.message_id}) is lost: {seen}")
     for receive in facts.receives:
         if receive.number is None or (receive.queue, receive.number) not in facts.sends:
