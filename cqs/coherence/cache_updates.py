@@ -60,7 +60,7 @@ class CacheUpdates:
         try:
             removed = await self.cache.remove(shard, addresses)
         except CacheUnavailable:
-            await self.marks.record_unconfirmed(shard, addresses)
+            await self.marks.record_unconfirmed(shard, addresses, is_deleted=True)
         finally:
             if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
                 self.waiters.wake(queue.uid, len(addresses), queue.shard)

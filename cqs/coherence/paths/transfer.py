@@ -54,6 +54,8 @@ from cqs.util.retry import retry_forever
 IN_FLIGHT_AT_ONCE = 1_000
 PART_BYTES = 1 << 20
 MOVERS_MAX = 4
+POP_GRACE_S = 1.0
+"""Far longer than a pop takes from its delete in the store to its remove from the cache."""
 
 
 class _Moved(NamedTuple):
@@ -161,22 +163,28 @@ class Transfer:
     async def remove_moved(self, source: Queue) -> int:
         """Removes from the source's cache what a node that died had already moved. Returns when the last of the other
         messages in flight becomes visible (ms), 0 if there are none: that node may have taken them and not moved
-        them."""
+        them. A message that a pop has just deleted looks the same, and would be lost if the pop's own remove did not
+        come first."""
         after: int | None = None
-        visible_ms = 0
+        visible_ms, gone = 0, list[int]()
         while True:
             page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, IN_FLIGHT_AT_ONCE)
-            stored = await self._remove_unstored(source, [entry.address for entry in page.entries])
+            addresses = [entry.address for entry in page.entries]
+            stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
+            gone += [address for address in addresses if address not in stored]
             visible_ms = max([visible_ms, *(entry.visible_ms for entry in page.entries if entry.address in stored)])
             after = page.after
             if after is None:
-                return visible_ms
+                break
+        if gone:
+            await self.clock.sleep(POP_GRACE_S)
+            await self.updates.remove(source, gone)
+        return visible_ms
 
-    async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> set[int]:
-        """Returns the addresses that the store has, and removes the others from the cache."""
+    async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> None:
+        """Removes from the cache those that the store lacks."""
         stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
         await self.updates.remove(source, [address for address in addresses if address not in stored])
-        return stored
 
     async def _assign_sequences(self, target: Queue, moves: Sequence[Move]) -> list[Move]:
         claims = await self.store.claim(target, [Wanted("", "", move.message.address) for move in moves], 0)

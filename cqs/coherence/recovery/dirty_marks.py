@@ -113,10 +113,10 @@ class DirtyMarks:
         now_s = self.clock.monotonic_s()
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
 
-    async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int]) -> None:
+    async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
         """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
         be written now is written later."""
-        self.dirty.add(shard, addresses)
+        self.dirty.add(shard, addresses, is_deleted=is_deleted)
         if self.cluster.is_standalone:
             return
         try:

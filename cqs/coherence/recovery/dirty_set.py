@@ -32,6 +32,8 @@ ADDRESSES_MAX = 100_000
 class _Dirty(NamedTuple):
     sequence: int
     """Of the last addition. Nothing that was read before it cleans the address."""
+    is_deleted: bool = False
+    """This node has tried to remove it from the cache."""
     handoff: int = 0
     """The number of the handoff that named it to other nodes; 0 = none."""
     handed_off_s: float = 0.0
@@ -67,11 +69,12 @@ class DirtySet:
         held = self._by_shard.get(shard, {})
         return shard in self._whole or any(address in held for address in addresses)
 
-    def add(self, shard: Shard, addresses: Iterable[int]) -> None:
-        """Records that the cache did not confirm these addresses."""
+    def add(self, shard: Shard, addresses: Iterable[int], *, is_deleted: bool = False) -> None:
+        """Records that the cache did not confirm these addresses; `is_deleted`: their removal."""
         self.sequence += 1
         held = self._by_shard.setdefault(shard, {})
-        held.update(dict.fromkeys(addresses, _Dirty(self.sequence)))
+        for address in addresses:
+            held[address] = _Dirty(self.sequence, is_deleted or (address in held and held[address].is_deleted))
         if len(held) > ADDRESSES_MAX:
             self._whole[shard] = _Dirty(self.sequence)
             held.clear()
@@ -83,12 +86,17 @@ class DirtySet:
         """Up to `limit` of the shard's dirty addresses."""
         return list(islice(self._by_shard.get(shard, ()), limit))
 
+    def filter_deleted(self, shard: Shard, addresses: Iterable[int]) -> set[int]:
+        """Those whose removal the cache did not confirm."""
+        held = self._by_shard.get(shard, {})
+        return {address for address in addresses if address in held and held[address].is_deleted}
+
     def hand_off(self, shard: Shard, limit: int, now_s: float, repeat_s: float) -> tuple[int, list[int]]:
         """Returns the number of a new handoff, and up to `limit` dirty addresses that were in none for `repeat_s`."""
         held = self._by_shard.get(shard, {})
         due = [address for address, dirty in held.items() if dirty.is_due(now_s, repeat_s)][:limit]
         self._handoffs += 1
-        held.update({address: _Dirty(held[address].sequence, self._handoffs, now_s) for address in due})
+        held.update({address: held[address]._replace(handoff=self._handoffs, handed_off_s=now_s) for address in due})
         return self._handoffs, due
 
     def hand_off_whole(self, shard: Shard, now_s: float, repeat_s: float) -> int:
@@ -96,7 +104,7 @@ class DirtySet:
         whole = self._whole[shard]
         if not whole.is_due(now_s, repeat_s):
             return 0
-        self._whole[shard] = _Dirty(whole.sequence, self.sequence, now_s)
+        self._whole[shard] = whole._replace(handoff=self.sequence, handed_off_s=now_s)
         return self.sequence
 
     def confirm_handoff(self, shard: Shard, number: int) -> None:

@@ -37,6 +37,8 @@ from cqs.util.tasks import report_failure
 REPAIR, REPAIRED = "addresses", "addresses told"
 DROP, DROPPED = "shard", "shard dropped"
 """Kinds of announcements; nodes of other versions read them."""
+_NOT_DELETED = "+"
+"""Precedes an address that the sender has not deleted. Older nodes read it as the sign of the number."""
 _CONFIRMATIONS = {REPAIR: REPAIRED, DROP: DROPPED}
 BATCH, BATCHES_MAX = 500, 20
 """Addresses per announcement, and announcements per shard and heartbeat."""
@@ -74,7 +76,8 @@ class Handoff:
                 number, addresses = self.dirty.hand_off(shard, BATCH, self.clock.monotonic_s(), REPEAT_S)
                 if not addresses:
                     break
-                words = " ".join(f"{address:x}" for address in addresses)
+                deleted = self.dirty.filter_deleted(shard, addresses)
+                words = " ".join(f"{one:x}" if one in deleted else f"{_NOT_DELETED}{one:x}" for one in addresses)
                 await cluster.coordination.announce(Announcement(REPAIR, f"{me}/{shard.storage_id}/{number}/{words}"))
 
     async def apply(self, announcements: Iterable[Announcement]) -> None:
@@ -101,7 +104,7 @@ class Handoff:
         """False: it failed for this queue. Other announcements do not wait for it, since it is handed off again."""
         if kind == DROP:
             return await self._drop(queue)
-        return await self._reconcile(queue, [int(word, 16) for word in words.split()])
+        return await self._reconcile(queue, words.split())
 
     async def _drop(self, queue: Queue) -> bool:
         try:
@@ -116,10 +119,13 @@ class Handoff:
         self.filler.start(queue)
         return True
 
-    async def _reconcile(self, queue: Queue, addresses: Sequence[int]) -> bool:
+    async def _reconcile(self, queue: Queue, words: Sequence[str]) -> bool:
+        addresses = [int(word, 16) for word in words]
+        deleted = {int(word, 16) for word in words if not word.startswith(_NOT_DELETED)}
         try:
-            await self.repair.reconcile(queue, addresses)
+            await self.repair.reconcile(queue, addresses, deleted)
         except CacheUnavailable:
+            self.dirty.add(shard_of(queue), deleted, is_deleted=True)
             await self.marks.record_unconfirmed(shard_of(queue), addresses)
         except Exception as error:
             report_failure(error, queue.name)

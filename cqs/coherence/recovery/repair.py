@@ -1,7 +1,7 @@
 """Repairs the cache after an outage, by what the store says about each dirty address.
 
     in the store      ──► put (if unknown there)          unreachable      ──► later
-    not in the store  ──► remove                          shard absent     ──► nothing: the next fill reads the store
+    not in the store  ──► remove (see `remove_gone`)      shard absent     ──► nothing: the next fill reads the store
     leased in the store but ready in the cache            filling          ──► when it is ready
                       ──► drop and refill                 refused (full)   ──► later; on a FIFO queue drop and refill
 
@@ -19,7 +19,7 @@ A shard serves again only after its repair:
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -119,15 +119,15 @@ class Repair:
         count = 0
         while addresses := self.dirty.list_addresses(shard, BATCH):
             sequence = self.dirty.sequence
-            await self.reconcile(queue, addresses)
+            await self.reconcile(queue, addresses, self.dirty.filter_deleted(shard, addresses))
             self.dirty.clean(shard, addresses, sequence)
             count += len(addresses)
         self.waiters.wake_all(queue.uid)
         _log.info("shard_repaired", queue=queue.name, addresses=count)
 
-    async def reconcile(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Reconciles these addresses: adds to the cache the messages that the store has, and removes the others. A
-        shard that is refilled meanwhile reads the store itself. Idempotent. Raises CacheUnavailable,
+    async def reconcile(self, queue: Queue, addresses: Sequence[int], deleted: Container[int] = ()) -> None:
+        """Reconciles these addresses: adds to the cache the messages that the store has, and passes the others to
+        `remove_gone`. A shard that is refilled meanwhile reads the store itself. Idempotent. Raises CacheUnavailable,
         StoreUnavailable."""
         shard = shard_of(queue)
         observed = self.epochs.record(shard, (await self.cache.state(shard)).epoch)
@@ -142,8 +142,24 @@ class Repair:
             await self.cache.drop(shard)
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason="it differs from the store")
             return
-        if gone:
-            await self.cache.remove(shard, gone)
+        await self.remove_gone(shard, gone, deleted)
+
+    async def remove_gone(self, shard: Shard, gone: Sequence[int], deleted: Container[int] = ()) -> None:
+        """Removes messages that the store lacks. One in flight is left to the node that deleted it, unless that node
+        has failed to remove it (`deleted`): a pop delivers only what its own remove finds. Raises CacheUnavailable.
+
+            a pop                        Redis              a repair, for the send of m       without the lookup
+            ─────                        ─────              ───────────────────────────       ──────────────────
+            takes m ───────────────────► m in flight
+            store.delete(m) ══ done                         the store has no m
+                                                            m is in flight: left              removes m
+            removes m: delivers it ────► m gone                                               m is lost
+        """
+        others = [address for address in gone if address not in deleted]
+        cached = await self.cache.lookup(shard, others) if others else []
+        held = {entry.address for entry in cached if entry and entry.state is State.IN_FLIGHT}
+        if due := [address for address in gone if address not in held]:
+            await self.cache.remove(shard, due)
 
     async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
         """Puts the messages with their stored leases, and extends those that were extended in the store. False: one was

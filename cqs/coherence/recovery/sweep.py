@@ -243,9 +243,7 @@ class Sweep:
     async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self.repair.reconcile(queue, addresses)
         stored = await self.store.filter_stored(queue, addresses)
-        gone = [address for address in addresses if address not in stored]
-        if gone:
-            await self.cache.remove(shard_of(queue), gone)
+        await self.repair.remove_gone(shard_of(queue), [address for address in addresses if address not in stored])
         self.found += len(addresses)
         _log.warning("messages_found_by_sweep", queue=queue.name, count=len(addresses))
 

@@ -16,7 +16,7 @@ from cqs.service import delete, receive, tags
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
-from tests.cluster import Town, two_datacenters, two_nodes
+from tests.cluster import PLACE, Town, two_datacenters, two_nodes
 from tests.engine import make_bench, no_pause, sleeping, until
 
 SINGLE = {"cqs:delivery": "single"}
@@ -135,6 +135,89 @@ async def test_message_whose_remove_is_not_confirmed_is_lost_and_reported(is_don
     await town.pass_ms(LEASE_MS, is_working=False)
     await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
     assert await pop(b, queue) == []
+
+
+async def send_unconfirmed(town, bench, queue, body):
+    """The cache has the message, but the node has it as dirty."""
+    town.cache.fail("put", CacheUnavailable("no response"), is_done=True)
+    await bench.send(queue, body)
+    assert shard_of(queue) in bench.engine.coherence.dirty
+
+
+async def test_repair_leaves_a_deleted_message_to_the_pop_that_holds_it():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "first")
+    assert await pop(a, queue) == ["first"]
+    await send_unconfirmed(town, a, queue, "m")
+    finish = await start_pop(b, queue, town.cache, "remove")
+
+    await a.engine.coherence.repair.step()
+
+    assert shard_of(queue) not in a.engine.coherence.dirty
+    assert await finish() == ["m"]
+    assert (await a.counts(queue)).in_flight == 0
+
+
+async def test_handoff_removes_what_its_sender_deleted_and_leaves_the_rest_to_a_pop():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "deleted")
+    (held,) = await a.receive(queue)
+    await send_unconfirmed(town, a, queue, "m")
+    finish = await start_pop(b, queue, town.cache, "remove")
+    town.cut(PLACE, "a")
+
+    await town.wait_for(delete.delete(a.engine, queue, held.handle), is_working=False)
+    await town.pass_ms(3_000, is_working=False)
+
+    assert shard_of(queue) not in a.engine.coherence.dirty
+    assert await finish() == ["m"]
+    assert (await b.counts(queue)).in_flight == 0
+
+
+async def test_repair_removes_a_deleted_message_that_nobody_holds():
+    town, a, _, queue = await two_nodes()
+    await a.send(queue, "first")
+    assert await pop(a, queue) == ["first"]
+    await send_unconfirmed(town, a, queue, "m")
+    await town.store.delete(queue, [one.address for one in await a.stored(queue)])
+
+    await a.engine.coherence.repair.step()
+
+    assert (await a.counts(queue)).ready == 0
+
+
+async def test_sweep_leaves_what_it_has_put_back_to_a_pop_that_is_quicker(monkeypatch):
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "first")
+    assert await pop(a, queue) == ["first"]
+    town.cache.fail("put", CacheUnavailable("no response"))
+    await b.send(queue, "m")
+    b.engine.coherence.dirty.clean_shard(shard_of(queue), b.engine.coherence.dirty.sequence)
+    repair, pops = a.engine.coherence.repair, []
+    reconcile = repair.reconcile
+
+    async def then_popped(*args):
+        await reconcile(*args)
+        pops.append(await start_pop(b, queue, town.cache, "remove"))
+
+    monkeypatch.setattr(repair, "reconcile", then_popped)
+    await sleeping(a.engine, no_pause, a.engine.coherence.sweep.run_pass())
+
+    assert [await finish() for finish in pops] == [["m"]]
+
+
+async def test_move_task_that_begins_lets_a_pop_finish():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    finish = await start_pop(b, queue, town.cache, "remove")
+    popped = []
+
+    async def pause(_):
+        popped.extend(await finish())
+
+    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+
+    assert popped == ["m"]
 
 
 @pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])

@@ -69,6 +69,21 @@ async def test_news_that_had_no_answer_is_told_again() -> None:
     assert town.shared.marks == {}
 
 
+async def test_owner_that_fails_to_remove_a_deleted_message_in_flight_does_so_in_its_own_repair():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    (held,) = await a.receive(queue)
+    town.cut(PLACE, "a")
+    await town.wait_for(a.engine.coherence.write_path.delete(queue, [held.message.address]), "a", is_working=False)
+    town.cache.fail("remove", CacheUnavailable("no response"))
+    await town.pass_ms(3_000, is_working=False)
+    assert (await b.counts(queue)).in_flight == 1
+
+    await b.engine.coherence.repair.step()
+
+    assert (await b.counts(queue)).in_flight == 0
+
+
 async def test_news_for_a_node_that_dies_is_told_to_the_next_one() -> None:
     town, _, _, c, queue = await cut_off_with_a_message()
     await town.beat("a", "c")
