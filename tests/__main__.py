@@ -18,6 +18,8 @@ from tests.sdk.toolchains import NotFetched, java_class_path
 
 _PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup", "--durations=25"]
 _ORDINARY = ["-m", "not extended"]
+_AFTER_SPARK = ["tests/consumer", "tests/contract/postgres", "tests/crash"]
+"""They mostly wait, need no Cassandra, and take about as long as the others go on after Spark's."""
 
 
 def main(arguments: list[str]) -> NoReturn:
@@ -39,15 +41,21 @@ def main(arguments: list[str]) -> NoReturn:
 
 
 def _run_spark_beside_the_rest() -> NoReturn:
-    """Spark's tests get a process that runs nothing else. Their output is shown last."""
+    """Spark's tests get a process that runs nothing else; when it ends, another takes its place with `_AFTER_SPARK`.
+    The output of these two is shown last."""
     _fetch_jars(is_all=False)
+    ignored = [f"--ignore={folder}" for folder in (*_AFTER_SPARK, "tests/spark")]
     with tempfile.TemporaryFile("w+") as output:
-        with subprocess.Popen([*_PYTEST, *_ORDINARY, "tests/spark"], stdout=output, stderr=output) as spark:
-            code = subprocess.call([*_PYTEST, *_ORDINARY, "-n", "3", "--ignore=tests/spark"])
-            print("The tests of Spark:", flush=True)
+        with subprocess.Popen([*_PYTEST, *_ORDINARY, "-n", "3", *ignored]) as rest:
+            codes = [
+                subprocess.call([*_PYTEST, *_ORDINARY, *folders], stdout=output, stderr=output)
+                for folders in (["tests/spark"], _AFTER_SPARK)
+            ]
+        print("The tests of Spark, and those after them:", flush=True)
         output.seek(0)
         print(output.read(), end="", flush=True)
-    failed = [name for name, one in (("those of Spark", spark.returncode), ("those before Spark's", code)) if one]
+    names = ("those before Spark's", "those of Spark", "those after Spark's")
+    failed = [name for name, one in zip(names, (rest.returncode, *codes), strict=True) if one]
     sys.exit(f"Tests failed, among {' and '.join(failed)}" if failed else 0)
 
 

@@ -51,9 +51,10 @@ def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(m
 
 
 @pytest.mark.parametrize(
-    ("failing", "code"), [("", 0), ("tests/spark", "of Spark"), ("--ignore=tests/spark", "before")]
+    ("failing", "code"),
+    [("", 0), ("tests/spark", "of Spark"), ("--ignore=tests/spark", "before"), ("tests/crash", "after")],
 )
-def test_spark_has_its_own_process_and_a_failure_of_either_fails_the_run(monkeypatch, capfd, failing, code):
+def test_spark_has_its_own_process_and_a_failure_of_any_fails_the_run(monkeypatch, capfd, failing, code):
     program = f"import sys; print(sys.argv[-1]); sys.exit(sys.argv[-1] == {failing!r})"
     monkeypatch.setattr("tests.__main__._PYTEST", [sys.executable, "-c", program])
     monkeypatch.setattr("tests.__main__._fetch_jars", lambda is_all: None)
@@ -61,5 +62,10 @@ def test_spark_has_its_own_process_and_a_failure_of_either_fails_the_run(monkeyp
     with pytest.raises(SystemExit) as ended:
         main([])
 
-    assert capfd.readouterr().out.splitlines() == ["--ignore=tests/spark", "The tests of Spark:", "tests/spark"]
+    assert capfd.readouterr().out.splitlines() == [
+        "--ignore=tests/spark",
+        "The tests of Spark, and those after them:",
+        "tests/spark",
+        "tests/crash",
+    ]
     assert code in ended.value.code if code else ended.value.code == 0

@@ -298,6 +298,7 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
 async def test_a_stop_just_after_new_work_ends(home: SqliteHome, make: Maker, steps: int) -> None:
     """On Python 3.11 upkeep missed being cancelled in one of these steps, and the store was never closed."""
     store = await home.open()
+    await store._maintenance.rest()
     upkeep = Maintenance(store.executors)
     upkeep.start([], [])
     await upkeep.rest()
