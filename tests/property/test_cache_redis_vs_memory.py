@@ -16,7 +16,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.cache.interface import Entry, KeyClaim, QueueCache, Received, State, Taken, TakeRequest, Ticket
+from cqs.cache.interface import TOMBSTONE_MS, Entry, KeyClaim, QueueCache, Received, State, Taken, TakeRequest, Ticket
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.overflow import Overflow
 from cqs.cache.redis.cache import RedisCache
@@ -341,6 +341,14 @@ class WindowTwins(TwinMachine):
 
     window = 3
     tokens = (1, 1)
+    ever_removed: frozenset[int] = frozenset()
+
+    def drop_out(self, addresses: list[int]) -> None:
+        """Repeats no remove after TOMBSTONE_MS. A cache may have kept the tombstone or not, and one that has not takes
+        the message off its estimate of the overflow."""
+        forgotten = self.ever_removed - {address for _, address in self.removed}
+        super().drop_out([address for address in addresses if address not in forgotten])
+        self.ever_removed |= set(addresses)
 
     @rule()
     def begin_top_up(self) -> None:
@@ -365,6 +373,27 @@ class WindowTwins(TwinMachine):
 
 class FifoWindowTwins(WindowTwins):
     is_fifo = True
+
+
+def test_remove_repeated_after_its_tombstone_changes_only_the_estimate_of_the_overflow():
+    machine = WindowTwins()
+    try:
+        machine.open(kinds=[("fill", 0, 0)] * 5)
+        machine.put(count=2, delay_ms=0, age_ms=0, group=0)
+        machine.drop_out([1])
+        machine.same_numbers()
+        machine.advance(by_ms=TOMBSTONE_MS)
+        machine.same_numbers()
+
+        assert machine.twins.call(lambda cache: cache.remove(machine.shard, [1])) == 0
+
+        machine.same_messages()
+        machine.same_overflow()
+        (one,), (two,) = machine.twins.ask(lambda cache: cache.survey([machine.shard]))
+        assert one.window.cached == two.window.cached
+        assert {one.window.overflow.count, two.window.overflow.count} <= {1, 2}
+    finally:
+        machine.teardown()
 
 
 _SETTINGS = settings(max_examples=30, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck))
