@@ -191,18 +191,30 @@ def test_an_active_server_whose_password_has_stopped_working_steps_down_and_no_c
         assert count(first, url) == [1, 0]
 
 
+SLOW_COMMITS = """
+    CREATE TABLE public.slow_commits (id bigint PRIMARY KEY);
+    CREATE FUNCTION public.wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(2.2); RETURN NULL; END';
+    CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON public.slow_commits INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION public.wait();
+    CREATE OR REPLACE FUNCTION cqs.require_durability() RETURNS void LANGUAGE sql
+        AS 'INSERT INTO public.slow_commits VALUES (txid_current()) ON CONFLICT DO NOTHING';
+"""
+"""Each transaction waits once, at its commit, as for a slow replica. A wait in each call of the function would be paid
+many times by a rehearsal, while it holds its locks."""
+
+
 def test_one_server_stays_active_while_commits_take_over_two_seconds(start, settings):
     first, second = start_both(start)
     url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]
     with psycopg.connect(settings["CQS_POSTGRES"]) as database:
-        database.execute(
-            "CREATE OR REPLACE FUNCTION cqs.require_durability() RETURNS void LANGUAGE sql AS 'SELECT pg_sleep(2.2)'"
-        )
+        database.execute(SLOW_COMMITS)
 
     for _ in range(8):
         second.call("SendMessage", QueueUrl=url, MessageBody="slow")
 
     assert (read_metric(first, "cqs_active"), read_metric(first, "cqs_takeovers_total")) == (1, 1)
+    with psycopg.connect(settings["CQS_POSTGRES"]) as database:
+        assert database.execute("SELECT count(*) FROM public.slow_commits").fetchone()[0] >= 8
 
 
 def test_the_change_log_has_commands_and_older_files_and_no_reports_of_workers(start, settings, tmp_path):
