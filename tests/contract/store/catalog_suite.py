@@ -150,9 +150,11 @@ class CatalogContract:
 
         assert await store.move_tasks() == [done]
 
-    async def test_the_oldest_move_tasks_of_a_source_are_forgotten(self, store: Store, queue: Queue) -> None:
-        other = task(99, QueueName("000000000000", "other"), 1)
-        await store.save_move_task(other)
+    async def test_the_oldest_move_tasks_of_a_source_are_forgotten(
+        self, store: Store, queue: Queue, make: Maker
+    ) -> None:
+        other = await store.create(make.queue("other"))  # A store may prune the tasks of a queue that does not exist.
+        await store.save_move_task(task(99, other.key, 1))
         for number in range(MOVE_TASKS_KEPT + 3):
             await store.save_move_task(task(number, queue.key, 1_000 + number))
 
