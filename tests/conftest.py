@@ -34,6 +34,9 @@ from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
 from tests import cassandra_server, needs, parts
 
+# The suites that each backend inherits are no test modules, so their failures would not show the values.
+pytest.register_assert_rewrite("tests.contract")
+
 _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
 """Paths of other interpreters for the tests; not settings of the server."""
 
