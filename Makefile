@@ -27,7 +27,8 @@ cluster-2dc: $(VENV)/.cluster ## run two data centres, each a Cassandra node, a 
 check: lint ## lint, types, layers and the quick tests; no services
 	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
 
-test: lint test-env provision ## what CI runs: also tests with a real Redis, Cassandra, Spark, browser and boto3
+test: test-env ## what CI runs: also tests with a real Redis, Cassandra, Spark, browser and boto3
+	@$(MAKE) --no-print-directory --jobs=2 lint provision
 	@$(PY) -m tests
 
 test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills ...)
