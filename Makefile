@@ -110,9 +110,11 @@ $(VENV)/.cluster: $(VENV)/.serve
 	@$(PY) $(PIP_INSTALL) --editable '.[redis,cassandra]'
 	@touch $@
 
+# The pip that comes with Python 3.11 takes three times the CPU to resolve these.
 $(VENV)/.dev: pyproject.toml
 	@.ci/venv $(VENV)
 	@echo "Installing CQS and its tests' tools into $(VENV) ..." >&2
+	@$(PY) $(PIP_INSTALL) 'pip>=26'
 	@$(PY) $(PIP_INSTALL) --editable '.[dev]'
 	@touch $@ $(VENV)/.serve $(VENV)/.pair $(VENV)/.cluster $(VENV)/.docs
 
