@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 BROKEN = "raise SystemExit(f'{__file__} was imported')"
 
 
-@pytest.fixture(params=["wheel", "checkout"])
+@pytest.fixture(params=[pytest.param("wheel", marks=pytest.mark.extended), "checkout"])
 def python(request, tmp_path):
     if request.param == "checkout":
         return sys.executable

@@ -231,6 +231,7 @@ def received_by_turns(cluster: Cluster, name: str, count: int) -> list[str]:
     return bodies
 
 
+@pytest.mark.extended
 def test_without_redis_the_hint_says_how_far_from_the_oldest_a_node_may_take(cluster: Cluster) -> None:
     """Return-From-Cassandra (BDQS): K = 1 keeps the order, K = 16 returns any of the 16 oldest; no message is lost."""
     strict, loose = waiting(cluster, "strict", "1", 40), waiting(cluster, "loose", "16", 40)

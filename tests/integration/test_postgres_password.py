@@ -27,7 +27,7 @@ def postgres():
             server.kill()
 
 
-@pytest.mark.parametrize("source", ["file", "command"])
+@pytest.mark.parametrize("source", ["file", pytest.param("command", marks=pytest.mark.extended)])
 def test_a_password_is_rotated_without_a_restart(postgres, tmp_path, source):
     file, user = tmp_path / "password", f"by_{source}"
     postgres.ask(f"CREATE USER {user} PASSWORD 'hush 1'")

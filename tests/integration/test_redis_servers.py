@@ -140,6 +140,7 @@ def test_bad_input_is_refused_with_its_reason(cluster: Cluster) -> None:
         assert reason in cluster.refusal(*words), words
 
 
+@pytest.mark.extended
 def test_server_is_added_taken_out_and_removed(cluster: Cluster) -> None:
     first, spare = name_of(cluster.first), name_of(cluster.spare)
     cluster.ask("create", "orders")

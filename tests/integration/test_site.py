@@ -16,7 +16,7 @@ import pytest
 from cqs.client import AsyncClient, Client
 from tests.integration.process import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("site")]
+pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("site")]
 
 
 def build(source: Path, site: Path) -> subprocess.CompletedProcess[str]:

@@ -180,6 +180,7 @@ class TestWorkers:
 class TestOthers:
     pytestmark = cluster
 
+    @pytest.mark.extended
     @pytest.mark.parametrize("before", [signal.SIG_DFL, signal.SIG_IGN], ids=["", "nohup"])
     def test_sighup_reaches_every_worker(self, flags: list[str], tmp_path: Path, before: signal.Handlers) -> None:
         make_certificate(tmp_path)

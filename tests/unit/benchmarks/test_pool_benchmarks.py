@@ -30,7 +30,7 @@ def test_pointer_is_timed_from_the_enqueue_into_an_empty_zone():
     assert (pickups.of_pointers, pickups.of_items) == ([1, 2], [1, 3, 5, 2])
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_pickup_times_all_but_the_burst():
     with running(PEERS["cqs-memory"]) as server:
         pickups = await pickup.measure(server.endpoint, [(0, "a", 3), (0, "b", 1)], 10, is_pool=True)
@@ -38,7 +38,7 @@ async def test_pickup_times_all_but_the_burst():
     assert (len(pickups.of_pointers), len(pickups.of_items)) == (2, 4)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("cache", ["memory", pytest.param("redis", marks=pytest.mark.needs("redis-server"))])
 async def test_zones_runs(cache):
     row = await zones.measure(cache, zones=100, tenants=10, calls=50)
@@ -46,14 +46,14 @@ async def test_zones_runs(cache):
     assert {"bytes/zone", "receive ÷ 1,000 zones", "take ÷ 1,000 zones"} < row.keys()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_jobs_runs():
     (row,) = jobs.measure(["cqs"], jobs=100, rounds=1)
 
     assert list(row) == ["library", "jobs/s", "CPU µs/job", "producer", "broker", "worker"]
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_scaling_runs():
     assert scaling.measure(workers=2, seconds=0.25)["jobs"] == 160
 
