@@ -162,7 +162,8 @@ class Coordination(Protocol):
         """All marks of this data centre."""
 
     async def repaired(self, mark: DirtyMark) -> None:
-        """Removes the mark for good: an identical mark set later may not be seen."""
+        """Removes the mark; an identical one set later may not be seen. If its node's clock was far ahead, this holds
+        only for a mark that the last `dirty_marks` returned."""
 
     async def mark_active(self, storage_id: int, period: int) -> None:
         """Records that messages are added to the queue in this period. Durable when it returns; ends by itself, but not

@@ -18,8 +18,6 @@ from cqs.limits import RETENTION_S_MAX
 INCARNATION_MASK = (1 << ids.INCARNATION_BITS) - 1
 END_AT = 1 << 62
 """Greater than any `at`."""
-FAR_STAMP = 1 << 62
-"""Greater than any timestamp: for partitions that nobody will ever write to again."""
 TTL_S_MIN = 60
 TTL_S_MAX = 2 * RETENTION_S_MAX
 """A row outlives any retention, so that an expired message can still be dead-lettered, also after an outage."""

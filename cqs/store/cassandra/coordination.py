@@ -2,8 +2,8 @@
 by conditional writes.
 
 Writes that are not stamped by the store carry their node's clock. So no node or life of a node overwrites what another
-one wrote: each life has its own heartbeat row and marks, and a mark is removed with a stamp above all others, so that
-no clock that is behind matters.
+one wrote: each life has its own heartbeat row and marks. A mark is removed with a stamp that is a minute ahead, so
+that a write still under way does not bring it back, or with the stamp it was read with, if that is later.
 
 News is read by the minute: the current one and those since the last look. Rows have the server's own timestamps, so
 nodes remember which announcements they have read, rather than a point in time.
@@ -21,7 +21,6 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.sharding.server_list import ServerList
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import FAR_STAMP
 from cqs.store.cassandra.clock import store_ms
 from cqs.store.cassandra.driver.connect import MESSAGES, PLAIN
 from cqs.store.cassandra.driver.lwt import decide
@@ -34,7 +33,8 @@ MINUTE_MS = 60_000
 LOOK_BACK_MINUTES = 1
 """Nodes' clocks differ by less than this."""
 MINUTES_MAX = 60
-NEWS_AT_ONCE = 100
+REMOVAL_AHEAD_MS = 60_000
+"""More than clocks differ, and less than Cassandra's guardrail maximum_timestamp is commonly set to."""
 PROBES = 16
 """Partitions that are read to find out whether any of them has its quorum."""
 _ACTIVE, _ACTIVE_TTL_S = "active in", 3 * PERIOD_MS // 1_000
@@ -53,6 +53,8 @@ class CassandraCoordination:
         self._heard: dict[UUID, int] = {}
         """Stamp and minute of the news this node has heard."""
         self._minute = clock.now_ms() // MINUTE_MS
+        self._marked_us: dict[cql.Row, int] = {}
+        """The write timestamps of the dirty marks that were read last, by key."""
 
     @property
     def datacenter(self) -> str:
@@ -167,6 +169,8 @@ class CassandraCoordination:
         await self._session.write([Write(cql.MARK_DIRTY, (datacenter or self.datacenter, *_key_of(mark), *addresses))])
 
     async def dirty_marks(self) -> list[DirtyMark]:
+        rows = whole(await self._session.all(cql.READ_DIRTY, (self.datacenter,)))
+        self._marked_us = {row[:4]: row[-1] for row in rows}
         return [
             DirtyMark(
                 storage_id=storage_id,
@@ -176,13 +180,13 @@ class CassandraCoordination:
                 low_address=ids.pack(low_at, low_tail),
                 high_address=ids.pack(high_at, high_tail),
             )
-            for storage_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail in whole(
-                await self._session.all(cql.READ_DIRTY, (self.datacenter,))
-            )
+            for storage_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail, _ in rows
         ]
 
     async def repaired(self, mark: DirtyMark) -> None:
-        await self._session.write([Write(cql.CLEAN, (FAR_STAMP, self.datacenter, *_key_of(mark)))])
+        key = _key_of(mark)
+        stamp = max((self._clock.now_ms() + REMOVAL_AHEAD_MS) * 1_000, self._marked_us.get(key, 0))
+        await self._session.write([Write(cql.CLEAN, (stamp, self.datacenter, *key))])
 
     async def mark_active(self, storage_id: int, period: int) -> None:
         await self._session.write([Write(cql.MARK_ACTIVE, (f"{_ACTIVE} {period}", storage_id, _ACTIVE_TTL_S))])
@@ -215,9 +219,8 @@ class CassandraCoordination:
         stamps = [stamp for (stamp,) in await self._session.all(cql.NEWS_STAMPS, (minute,))]
         unheard = [stamp for stamp in stamps if stamp not in self._heard]
         found: list[tuple[UUID, Announcement]] = []
-        for start in range(0, len(unheard), NEWS_AT_ONCE):
-            asked = (minute, unheard[start : start + NEWS_AT_ONCE])
-            rows = whole(await self._session.read(cql.READ_NEWS, asked))
+        for asked in cql.split_keys(unheard):
+            rows = whole(await self._session.read(cql.READ_NEWS, (minute, asked)))
             found += [(stamp, Announcement(kind, subject)) for stamp, kind, subject in rows]
         return found
 

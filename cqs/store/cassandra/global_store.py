@@ -20,8 +20,7 @@ from cqs.clock import Clock
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import FAR_STAMP
-from cqs.store.cassandra.coordination import MINUTE_MS
+from cqs.store.cassandra.coordination import MINUTE_MS, REMOVAL_AHEAD_MS
 from cqs.store.cassandra.driver.connect import EVERYWHERE, SERIAL_READ
 from cqs.store.cassandra.identity import REALM
 from cqs.store.cassandra.split_read import AFTER_NAMES
@@ -44,10 +43,13 @@ class CassandraGlobalStore:
         self._changes, self._queues = Definitions(QueueChange), Definitions(Queue, decode_queue)
 
     async def add_change(self, change: QueueChange) -> None:
-        await self._session.write([Write(cql.ADD_CHANGE, (*_to_key(change), msgspec.json.encode(change).decode()))])
+        values = (*_to_key(change), msgspec.json.encode(change).decode(), change.at_ms * 1_000)
+        await self._session.write([Write(cql.ADD_CHANGE, values)])
 
     async def remove_change(self, change: QueueChange) -> None:
-        await self._session.write([Write(cql.REMOVE_CHANGE, (FAR_STAMP, *_to_key(change)))])
+        """Nodes of 0.5.0 and before stamp a change when they write it, which is later than its `at_ms`."""
+        stamp = (max(self._clock.now_ms(), change.at_ms) + REMOVAL_AHEAD_MS) * 1_000
+        await self._session.write([Write(cql.REMOVE_CHANGE, (stamp, *_to_key(change)))])
 
     async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:
         """Reads one partition at a time. Until Cassandra notices that a data centre is lost, each such read holds one

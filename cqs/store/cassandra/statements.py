@@ -7,6 +7,9 @@ repair copies only the columns named: only READ_MESSAGES brings a partly written
 
 A condition on a static column alone makes Cassandra look for the partition's first live row, past all tombstones and
 expired rows. So each has a second condition, on a row that is never written: then only that row is read.
+
+Statements stay within the guardrails that operators commonly set: none filters, no timestamp is more than a minute
+ahead, and the list of an IN comes from `split_keys`.
 """
 
 from __future__ import annotations
@@ -15,11 +18,14 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from cassandra.query import UNSET_VALUE
 
 UNSET: object = UNSET_VALUE
+PARTITION_KEYS_MAX, CLUSTERING_KEYS_MAX = 20, 25
+"""In one SELECT: the usual values of the guardrails partition_keys_in_select and in_select_cartesian_product."""
+_Key = TypeVar("_Key")
 _TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (\w+)\b(?!\.)")
 
 
@@ -203,7 +209,8 @@ MARK_DIRTY = _write(
     " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
 )
 READ_DIRTY = _read(
-    "SELECT queue_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail FROM dirty_marks WHERE datacenter = ?"
+    "SELECT queue_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail, WRITETIME(high_at)"
+    " FROM dirty_marks WHERE datacenter = ?"
 )
 CLEAN = _write(
     "DELETE FROM dirty_marks USING TIMESTAMP ?"
@@ -216,7 +223,7 @@ READ_ACTIVE = _read("SELECT queue_id FROM dirty_marks WHERE datacenter = ?")
 ANNOUNCE = _write("INSERT INTO news (minute, stamp, kind, subject) VALUES (?, now(), ?, ?)")
 NEWS_STAMPS = _read("SELECT stamp FROM news WHERE minute = ?")
 READ_NEWS = _read("SELECT stamp, kind, subject FROM news WHERE minute = ? AND stamp IN ?")
-ADD_CHANGE = _write("INSERT INTO news (minute, stamp, subject) VALUES (?, ?, ?) USING TTL 0")
+ADD_CHANGE = _write("INSERT INTO news (minute, stamp, subject) VALUES (?, ?, ?) USING TTL 0 AND TIMESTAMP ?")
 REMOVE_CHANGE = _write("DELETE FROM news USING TIMESTAMP ? WHERE minute = ? AND stamp = ?")
 READ_CHANGES = _read("SELECT stamp, subject FROM news WHERE minute = ?")
 
@@ -234,8 +241,7 @@ DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND
 _TOPIC = "account = ? AND name = ?"
 ALL_TOPICS = _read("SELECT account, name, subscription, definition FROM topics")
 TOPIC_NAMES = _read(
-    "SELECT account, name FROM topics"
-    " WHERE token(account, name) > ? AND token(account, name) <= ? AND subscription = '' ALLOW FILTERING"
+    "SELECT DISTINCT account, name FROM topics WHERE token(account, name) > ? AND token(account, name) <= ?"
 )
 _IDS = f"{_TOPIC} AND subscription >= ? AND subscription < ?"
 READ_TOPIC = _read(f"SELECT account, name, subscription, definition FROM topics WHERE {_IDS}")
@@ -286,6 +292,11 @@ ALL = tuple(one for one in _EVERY if one not in TOPICS)
 def qualified(cql: str, keyspace: str) -> str:
     """With the keyspace before each table that has none: Cassandra warns of prepared statements that depend on USE."""
     return _TABLE.sub(rf'\1 "{keyspace}".\2', cql)
+
+
+def split_keys(keys: Sequence[_Key], count_max: int = CLUSTERING_KEYS_MAX) -> list[list[_Key]]:
+    """The keys in order, in lists that each fit into one IN."""
+    return [list(keys[start : start + count_max]) for start in range(0, len(keys), count_max)]
 
 
 Row = tuple[Any, ...]

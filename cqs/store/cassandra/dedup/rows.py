@@ -87,7 +87,9 @@ async def keys_in(session: Session, queue: Queue, scope: str) -> list[Id]:
 
 async def read(session: Session, queue: Queue, keys: Sequence[Id]) -> dict[Id, Found]:
     """The claims that exist."""
-    rows = await session.read(cql.READ_CLAIMS, (queue.shard_uid, queue.generation, list(keys)))
+    rows: list[cql.Row] = []
+    for asked in cql.split_keys(keys):
+        rows += await session.read(cql.READ_CLAIMS, (queue.shard_uid, queue.generation, asked))
     return {
         (scope, dedup_id): Found(ids.pack(at, tail), sequence, claimed_ms, expires_ms)
         for scope, dedup_id, at, tail, sequence, claimed_ms, expires_ms in whole(rows)
