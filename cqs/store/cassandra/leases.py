@@ -50,7 +50,8 @@ LOOK_BACK_MINUTES = 3
 PRUNE_EVERY = 16
 RANGE_ROWS_MIN = 16
 RANGES_AT_ONCE = 16
-FIND_AT_ONCE = 100
+FIND_AT_ONCE = 25
+"""The usual guardrail on the values of an IN."""
 READS_AT_ONCE = 500
 """Leases of 12 hours are spread over 720 minutes."""
 MINUTES_NOTED_MAX = 50_000

@@ -35,7 +35,8 @@ from cqs.store.interface import LATE_MS_MAX, Stored
 
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
-READ_PLACES_MAX = 100
+READ_PLACES_MAX = 25
+"""The usual guardrail on the values of an IN."""
 _log = structlog.get_logger("cqs.store")
 
 

@@ -1,6 +1,6 @@
 """Reads a queue's rows in order, without contents: the head of one row, or all rows merged by address.
 
-    100 rows ──25 a query──► where each begins ──► a page of the 8 that are furthest behind ──► what no row can precede
+    100 rows ──20 a query──► where each begins ──► a page of the 8 that are furthest behind ──► what no row can precede
 
 Most rows of most queues are empty, and with one query per row the first use of an empty queue would cost a hundred. A
 scan holds at most two pages of each row.
@@ -30,8 +30,8 @@ from cqs.store.cassandra.messages import Messages, to_stored
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.interface import Stored
 
-OCCUPIED_AT_ONCE = 25
-"""Rows per query: a query meets the tombstones of all of its rows."""
+OCCUPIED_AT_ONCE = 20
+"""Rows per query: the usual guardrail on the partition keys of a SELECT."""
 SCAN_AT_ONCE = 8
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
@@ -80,9 +80,11 @@ class Scanner:
         return found[:limit]
 
     async def list_occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Those of the rows that may hold messages, by one query; in the worst case all."""
+        """Those of the rows that may hold messages; in the worst case all."""
         await self.marks.load(queue)
-        return sorted(await self._find_beginnings(queue, rows, 0)) if rows else []
+        parts = [rows[first : first + OCCUPIED_AT_ONCE] for first in range(0, len(rows), OCCUPIED_AT_ONCE)]
+        found = await asyncio.gather(*(self._find_beginnings(queue, part, 0) for part in parts))
+        return sorted(row for part in found for row in part)
 
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
         """Pages of at most SCAN_PAGE messages, none of them empty."""
