@@ -33,7 +33,7 @@ from cqs.api.families import Family, negotiate
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import REQUEST_ID, Codec
-from cqs.api.request import SLICE_BYTES, STANDBY, Client, Head, Reply, Request, RequestIds, index_headers
+from cqs.api.request import SLICE_BYTES, STANDBY, VIEW, Client, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
@@ -160,10 +160,10 @@ class Dispatcher:
         self._catch_up = catch_up
         self._successor = successor
         self._is_logging_requests = is_logging_requests
-        self.is_pipelined = (
-            engine.tuning.is_local and engine.tuning.is_coalescing_on and not (is_logging_requests or is_standby)
-        )
+        self.is_pipelined = engine.tuning.is_coalescing_on and not (is_logging_requests or is_standby)
         """Whether `cqs.api.pipeline` may serve calls in its place."""
+        self.pipelined_count = 0
+        """The calls that have succeeded there."""
         self._is_standby = is_standby
         self._exclusion = engine.cluster.membership.exclusion
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
@@ -246,8 +246,8 @@ class Dispatcher:
                 if len(reply.body) > SLICE_BYTES:
                     key = action if permit is None else permit.key
                     self.hold_answer(request.client, key, len(reply.body), context.deliveries)
-                if self._view is not None and b"x-cqs-view" in head:
-                    reply = msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
+                if VIEW in head:
+                    reply = self.add_view(reply)
         except Exception as error:
             if permit is not None:
                 permit.resize(0)
@@ -269,6 +269,12 @@ class Dispatcher:
         if self._is_logging_requests:
             _log_request(request, reply, request_id, context)
         return self._with_cors(reply, head) if b"origin" in head else reply
+
+    def add_view(self, reply: Reply) -> Reply:
+        """For a successful call with the header VIEW."""
+        if self._view is None:
+            return reply
+        return msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
 
     def may_pass_on(self, error: Exception, action: str) -> bool:
         """Whether a call with this error goes to the successor. `action` "" = it has not begun."""

@@ -7,15 +7,13 @@
 A group is the calls of one caller for one action and queue; of receives, those with the same parameters. Whatever does
 not depend on the message is done once for a group, and a call has no coroutine and no future of its own.
 
-Only writes that need nothing but the commit join those of other groups. Any other group, such as the sends to a FIFO
-queue, runs by itself as one batch, since it may wait or fail for reasons of its own.
+Only writes that need nothing but a local commit join those of other groups. Any other group runs by itself as one
+batch, since it may wait or fail for reasons of its own. In a cluster every group does, so a queue whose Redis server or
+partition is slow holds up no other.
 
 The checks and rules are those of the dispatcher and the actions. A group that breaks one or must wait, and a receive
 that finds nothing, goes on in the dispatcher call by call. So the texts of errors, and waiting, exist only there, and
 both ways give the same responses (`tests/protocol/test_fast_path.py`).
-
-This needs a store and a cache of the process's own. In a cluster each queue's write takes its own time and fails by
-itself, and a slow queue must not hold up the others.
 """
 
 from __future__ import annotations
@@ -39,7 +37,7 @@ from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.protocol.json import JsonCodec
-from cqs.api.request import SLICE_BYTES, Head, Reply, Request
+from cqs.api.request import SLICE_BYTES, VIEW, Head, Reply, Request
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import CqsError, SqsError
 from cqs.identity import Caller
@@ -159,6 +157,8 @@ class Pipeline:
                 else:
                     if queue.pool is not None and len(group.calls) > 1:
                         groups += _split_off_keyed(group)
+                    elif queue.settings.is_fifo and not self._engine.cluster.is_standalone:
+                        groups += _split_off_rest(group)
                     if group.calls:
                         self._begin_sends(group, queue, sends, started_ns)
             except Exception:  # The dispatcher meets the same error, or waits.
@@ -186,7 +186,7 @@ class Pipeline:
 
     def _begin_receives(self, group: _Group, queue: Queue, started_ns: int) -> None:
         wish = messages.parse_receive(group.calls[0].given, queue, group.caller, self._create_permit(group))
-        if not receive.is_joinable(self._engine, queue, wish):
+        if not receive.is_joinable(self._engine, queue, wish, len(group.calls)):
             raise _NotJoinable
         self._start(self._receive(group, queue, wish, started_ns), [group])
 
@@ -288,8 +288,9 @@ class Pipeline:
         """Answers the group's first calls."""
         if replies:
             self._engine.metrics.calls.record(group.operation.name, "", perf_counter_ns() - started_ns, len(replies))
+            self._dispatcher.pipelined_count += len(replies)
         for call, reply in zip(_take_calls(group, len(replies)), replies, strict=True):
-            call.connection.answer(reply)
+            call.connection.answer(self._dispatcher.add_view(reply) if VIEW in call.head else reply)
 
     def _reject(self, group: _Group, error: Exception, started_ns: int) -> None:
         if self._dispatcher.may_pass_on(error, group.operation.name):
@@ -325,6 +326,12 @@ def _split_off_keyed(group: _Group) -> list[_Group]:
                 keyed.append(call)
                 break
     return [_split_off(group, call) for call in keyed]
+
+
+def _split_off_rest(group: _Group) -> list[_Group]:
+    """A FIFO send may wait for seconds if a dead node has claimed its id, so in a cluster it is a group of one."""
+    rest, group.calls = group.calls[1:], group.calls[:1]
+    return [msgspec.structs.replace(group, calls=[call]) for call in rest]
 
 
 def _split_off(group: _Group, call: _Call) -> _Group:

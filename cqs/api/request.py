@@ -20,6 +20,8 @@ STANDBY = b"X-CQS-Standby", b"true"
 """The header of a refusal by a server that is not active, and has done nothing."""
 HELD = b"x-cqs-held-ms"
 """The header that tells for how long a call has been held. A client that sets it only shortens its own wait."""
+VIEW = b"x-cqs-view"
+"""The header by which a client asks for the version of the cluster's list of nodes."""
 
 Headers = list[tuple[bytes, bytes]]
 Head = Mapping[bytes, bytes]

@@ -55,6 +55,8 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     """Raises UnsupportedOperation rather than pop."""
     turns: int = 1
     """The poll stands for so many receives: each has a take of its own, and their leases are stored together."""
+    is_cache_only: bool = False
+    """The poll finds nothing rather than take from the store."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -159,7 +161,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
     """Its duration counts for the queue if it found messages."""
     started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
     for _ in _limit_takes(engine):
-        taken = await read_path.take(queue, take)
+        taken = await read_path.take(queue, take, request.is_cache_only)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
         turns = None

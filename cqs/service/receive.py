@@ -47,8 +47,11 @@ async def receive(
     return shares[0] if shares else []
 
 
-def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:
-    """Whether equal receives may share a poll. It is not worth trying while others sleep: the queue is empty."""
+def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest, count: int) -> bool:
+    """Whether so many equal receives may share a poll, which each repeats if it gets nothing. That is not worth trying
+    while others sleep, since the queue is empty, nor for a single receive if polls cross the network."""
+    if count == 1 and not engine.tuning.is_local:
+        return False
     return queue.layout is None and not (
         request.attempt_id or queue.is_single_delivery or engine.waiters.count(queue.uid)
     )
@@ -75,6 +78,8 @@ async def receive_for_all(
     each, replace = request.count_max, msgspec.structs.replace
     if count > 1:
         request = replace(request, count_max=each * count) if queue.is_plain else replace(request, turns=count)
+        if not engine.tuning.is_local:  # A take from the store goes row by row, so all would wait for the last message.
+            request = replace(request, is_cache_only=True)
     wait_ms = (queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms) if may_wait else 0
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)

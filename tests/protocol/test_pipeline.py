@@ -61,13 +61,16 @@ class Site:
     async def open(self, access=None, **parts):
         self.bench = bench = (await make_world(waits=True)).bench
         self.queues = [await bench.activate(await bench.create(f"q{number}")) for number in range(10)]
+        self.appends = spy_on_commits(bench.store, "append")
+        self.deletes = spy_on_commits(bench.store, "delete")
+        return self.serve(bench, access, **parts)
+
+    def serve(self, bench, access=None, **parts):
         ids = RequestIds(random.Random(1))
         self.dispatcher = Dispatcher(
             bench.engine, access or OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(), **parts
         )
         self.pipeline = pipeline.Pipeline(self.dispatcher, asyncio.get_running_loop())
-        self.appends = spy_on_commits(bench.store, "append")
-        self.deletes = spy_on_commits(bench.store, "delete")
         return self
 
     def offer(self, action, name, *headers, **members):
@@ -377,8 +380,8 @@ async def test_a_commit_has_a_bounded_number_of_calls():
     assert site.appends.await_count == 3
 
 
-@pytest.mark.parametrize("tuning", [Tuning(), Tuning(is_local=True, is_coalescing_on=False)])
-async def test_a_cluster_and_a_traced_server_have_no_pipeline(tuning):
+async def test_a_traced_server_has_no_pipeline():
+    tuning = Tuning(is_local=True, is_coalescing_on=False)
     assert not (await make_world(bench=await make_bench(tuning=tuning))).dispatcher.is_pipelined
 
 

@@ -1,5 +1,5 @@
-"""Producers, consumers and an operator. They call the service through any node that accepts requests, as behind a load
-balancer, and record what they are told."""
+"""Producers, consumers and an operator. They call any node that accepts requests, as behind a load balancer, and record
+what they are told. Sends, receives and deletes go through its API, and the other calls straight to the service."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from typing import TYPE_CHECKING
 from cqs.errors import CqsError, InvalidParameterValue, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid
 from cqs.message import Attribute
 from cqs.queue import DedupScope, QueueName, Redrive, ThroughputLimit
-from cqs.service import delete, queues, send, tags, visibility
+from cqs.receipt import Receipt
+from cqs.service import queues, tags, visibility
 from cqs.service.message_rules import MessageInput
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.pools import leases
 from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.shards.rules import SHARDS_TAG
+from tests.simulation.api import Answered, Api
 from tests.simulation.checks import DEAD
 from tests.simulation.history import Call, Change, Delete, Delivery, Pop, Send
 from tests.simulation.loop import START_MS
@@ -41,6 +43,8 @@ REFUSALS = (InvalidParameterValue, ReceiptHandleIsInvalid)
 """Of a handle that has expired."""
 PRODUCERS = 16
 """The names under which each client sends, and which choose the shard of a standard queue."""
+BURST_SHARE = 0.25
+"""Of the sends and receives, which are timed to reach a node together with others."""
 
 
 class Clients:
@@ -57,6 +61,7 @@ class Clients:
         self._pause_s = world.plan.pause_s
         self._shards = world.plan.shards
         self._groups = "ab" if self._shards == 1 else "abcd"
+        self._picked = -1, None
 
     async def create_queues(self) -> None:
         settings = {"is_fifo": True} if self._name == FIFO else {}
@@ -129,6 +134,8 @@ class Clients:
         while not self._world.is_calm:
             await self._submit(group, [self._draw_input(group) for _ in range(self._rng.choice((1, 1, 2, 3)))])
             await self._pause(1.5 * len(self._groups) * self._pause_s)
+            if self._rng.random() < BURST_SHARE:
+                await asyncio.sleep(-self._loop.ms % 1_000 / 1_000)
 
     async def _submit(self, group: str, inputs: list[MessageInput]) -> list[Send]:
         """A FIFO send is repeated until it is acknowledged."""
@@ -154,15 +161,15 @@ class Clients:
 
     async def _send(self, inputs: list[MessageInput], sends: list[Send]) -> bool:
         producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
-        work = partial(send.send_batch, inputs=inputs, sender_id="", producer=producer)
+        work = partial(Api.send, inputs=inputs, producer=producer)
         needs_whole_pool = any(pool_rules.read_key(one.attributes) is not None for one in inputs)
         try:
             results = await self._call(sends[0], "send", work, sends, needs_whole_pool)
         except CqsError:
             return False
-        for one, result in zip(sends, results, strict=True):
-            if isinstance(result, send.Sent):
-                one.ended, one.message_id = self._loop.ms, result.message_id
+        for one, message_id in zip(sends, results, strict=True):
+            if message_id:
+                one.ended, one.message_id = self._loop.ms, message_id
             else:
                 self._history.failures.append(replace(one, ended=self._loop.ms))
         return True
@@ -178,48 +185,52 @@ class Clients:
                 attempt_id=str(next(self._numbers)) if name == FIFO and rng.random() < 0.3 else "",
                 is_pop=single == BY_POP,
             )
-            fetch = self._pop if single else self._receive
+            count = 3 if rng.random() < BURST_SHARE and not (is_calm or single or request.attempt_id) else 1
+            await asyncio.gather(*[self._fetch(name, request, bool(single)) for _ in range(count)])
+            await self._pause(max(pause_s, 0.5) if is_calm else count * pause_s)
+
+    async def _fetch(self, name: str, request: ReceiveRequest, is_single: bool) -> None:
+        fetch = self._pop if is_single else self._receive
+        held = await fetch(name, request)
+        if held is None and request.attempt_id:
             held = await fetch(name, request)
-            if held is None and request.attempt_id:
-                held = await fetch(name, request)
-            if held and not single:
-                self._world.watch(asyncio.ensure_future(self._process(held)))
-            await self._pause(max(pause_s, 0.5) if is_calm else pause_s)
+        if held and not is_single:
+            self._world.watch(asyncio.ensure_future(self._process(held)))
 
     async def _pop(self, name: str, request: ReceiveRequest) -> list | None:
         call = Pop(queue=name, began=self._loop.ms)
         self._history.pops.append(call)
 
-        async def pop(engine, *arguments, **named):
+        async def pop(engine, queue, request):
             call.node = engine.cluster.membership.me.name
             try:
-                return await receive(engine, *arguments, **named)
+                return list(map(_to_answered, await receive(engine, queue, request, lambda: True)))
             finally:
                 call.ended = self._loop.ms
 
-        held = await self._receive(name, request, pop)
+        held = await self._receive(name, request, _in_service(pop))
         call.ended, call.is_answered = self._loop.ms, held is not None
         self._history.popped += [delivery for delivery, _ in held or ()]
         return held
 
-    async def _receive(self, name: str, request: ReceiveRequest, work=receive) -> list | None:
+    async def _receive(self, name: str, request: ReceiveRequest, work=Api.receive) -> list | None:
         call = Call(queue=name, began=self._loop.ms)
         try:
-            answer = await self._call(call, "receive", partial(work, request=request, is_still_wanted=lambda: True))
+            answer = await self._call(call, "receive", partial(work, request=request))
         except CqsError:
             return None
         held, number = [], next(self._numbers)
         for one in answer:
-            received = one.received
+            received = one.receipt
             origin = self._history.find_origin(received)
             earliest = max(call.began, received.received_ms - START_MS - self._history.skew_ms)
             delivery = Delivery(
                 **vars(call) | {"ended": self._loop.ms},
-                body=one.message.body,
+                body=one.body,
                 address=received.address,
-                message_id=one.message.message_id,
+                message_id=one.message_id,
                 number=received.receive_number,
-                group=received.group,
+                group=one.group,
                 visibility_ms=request.visibility_ms,
                 taken=origin.taken if origin else earliest,
                 origin=origin,
@@ -266,14 +277,14 @@ class Clients:
     async def _delete(self, delivery: Delivery, handle: str) -> bool | None:
         call = Delete(queue=delivery.queue, began=self._loop.ms, of=delivery)
         in_pool = partial(_change_lease, handle=handle, kind=leases.Kind.COMPLETE)
-        work = in_pool if delivery.queue == POOL else partial(delete.delete, handle=handle)
+        work = _in_service(in_pool) if delivery.queue == POOL else partial(Api.delete, handle=handle)
         return await self._attempt(call, self._history.deletes, "delete", work)
 
     async def _change(self, delivery: Delivery, handle: str, timeout_ms: int, kind: leases.Kind) -> bool | None:
         call = Change(queue=delivery.queue, began=self._loop.ms, of=delivery, timeout_ms=timeout_ms)
         in_pool = partial(_change_lease, handle=handle, kind=kind, for_ms=timeout_ms)
         work = in_pool if delivery.queue == POOL else partial(visibility.change, handle=handle, timeout_ms=timeout_ms)
-        return await self._attempt(call, self._history.changes, f"hide for {timeout_ms}", work)
+        return await self._attempt(call, self._history.changes, f"hide for {timeout_ms}", _in_service(work))
 
     async def _attempt(self, call: Delete | Change, calls: list, what: str, work) -> bool | None:
         """True: done. False: refused. None: it failed, and may have been done."""
@@ -296,7 +307,7 @@ class Clients:
             if self._has_dead_letters and self._name != FIFO and self._rng.random() < 0.5:
                 with contextlib.suppress(CqsError):
                     call = Call(queue=self._name, began=self._loop.ms)
-                    await self._call(call, "move", lambda engine, _: move_tasks.start(engine, self._dead.arn, "", 0))
+                    await self._call(call, "move", lambda api, _: move_tasks.start(api.engine, self._dead.arn, "", 0))
             else:
                 await self._rng.choice((self._purge, self._purge, self._recreate, self._tag))()
 
@@ -309,7 +320,8 @@ class Clients:
             given = self._draw_layout()
             self._world.trace.add(FAULT, "resize", (name, given))
             with contextlib.suppress(CqsError):
-                await self._call(Call(queue=name, began=self._loop.ms), "tag", partial(tags.tag, tags=given))
+                work = partial(_in_service(tags.tag), tags=given)
+                await self._call(Call(queue=name, began=self._loop.ms), "tag", work)
 
     async def _purge(self) -> None:
         """Retries until it is acknowledged. An attempt without an answer may still purge after that."""
@@ -317,7 +329,7 @@ class Clients:
         self._history.purges.append(purge)
         while True:
             try:
-                await self._call(purge, "purge", queues.purge)
+                await self._call(purge, "purge", _in_service(queues.purge))
             except CqsError as error:
                 if isinstance(error, NoAnswer):
                     self._history.purges.append(Call(queue=self._name, began=purge.began))
@@ -329,7 +341,7 @@ class Clients:
     async def _tag(self) -> None:
         """A change that nothing but its announcement tells of."""
         with contextlib.suppress(CqsError):
-            work = partial(tags.tag, tags={"changed": str(next(self._numbers))})
+            work = partial(_in_service(tags.tag), tags={"changed": str(next(self._numbers))})
             await self._call(Call(queue=self._name, began=self._loop.ms), "tag", work)
 
     async def _recreate(self) -> None:
@@ -350,18 +362,14 @@ class Clients:
             await self._pause(1.0)
 
     async def _call(self, call: Call, what: str, work, about=(), needs_whole_pool=False):
-        """Runs `work(engine, queue)` on some node, and notes which in `call`. A Redis that is too small is a fault for
+        """Runs `work(api, name)` on some node, and notes which in `call`. A Redis that is too small is a fault for
         a call that `needs_whole_pool`, and for no other (docs/guides/pools.md)."""
-
-        async def find_and_work(engine):
-            return await work(engine, await engine.coherence.registry_sync.find(QueueName(ACCOUNT, call.queue)))
-
         node, trace = await self._pick_node(is_anywhere=what in ("purge", "tag")), self._world.trace
         call.datacenter, call.node, began = node.datacenter, node.name, self._loop.ms
         subject = node.name, call.queue, *(f"<{one.body}>" for one in about)
         trace.add("client", what, subject)
         try:
-            result = await node.request(find_and_work, TIMEOUT_S)
+            result = await node.request(lambda _: work(node.api, QueueName(ACCOUNT, call.queue)), TIMEOUT_S)
         except CqsError as error:
             if isinstance(error, QueueDoesNotExist) and self._history.partitions:
                 await self._create_again()  # The other data centre has deleted it.
@@ -375,12 +383,32 @@ class Clients:
         return result
 
     async def _pick_node(self, *, is_anywhere: bool = False):
+        """Calls of one millisecond go to one node."""
         while not (nodes := self._world.list_serving(self._world.hosts if is_anywhere else self._world.traffic)):
             await self._pause(0.5)
-        return self._rng.choice([node for node in nodes if node in self._world.asked] or nodes)
+        nodes = [node for node in nodes if node in self._world.asked] or nodes
+        if self._picked[0] != self._loop.ms or self._picked[1] not in nodes:
+            self._picked = self._loop.ms, self._rng.choice(nodes)
+        return self._picked[1]
 
     async def _pause(self, mean_s: float) -> None:
         await asyncio.sleep(self._rng.random() * 2 * mean_s)
+
+
+def _in_service(work):
+    """Turns `work(engine, queue)` into work for `Clients._call`."""
+
+    async def find_and_work(api: Api, name: QueueName, **named):
+        return await work(api.engine, await api.engine.coherence.registry_sync.find(name), **named)
+
+    return find_and_work
+
+
+def _to_answered(popped) -> Answered:
+    """With the receive number, which a pop's handle lacks."""
+    message, received = popped.message, popped.received
+    receipt = Receipt(received.address, 0, received.receive_number, received.received_ms)
+    return Answered(message.body, message.message_id, received.group, popped.handle, receipt)
 
 
 async def _change_lease(engine, queue, handle: str, kind: leases.Kind, for_ms: int = 0) -> None:

@@ -9,9 +9,10 @@ from math import inf
 from typing import NamedTuple
 
 from cqs import ids
-from cqs.cache.interface import Received, Taken
+from cqs.cache.interface import Taken
 from cqs.cluster.homes import GRACE_MS
 from cqs.event_listener import NullListener
+from cqs.receipt import Receipt
 from cqs.store.coordination import Home
 from cqs.store.interface import Lease
 from tests.simulation.trace import Step
@@ -138,7 +139,7 @@ class History:
         for one in taken.dead:
             self.exhausted.setdefault(ids.text_of(one.address), origin.taken)
 
-    def find_origin(self, received: Received) -> Origin | None:
+    def find_origin(self, received: Receipt) -> Origin | None:
         return self.origins.get((received.address, received.receive_number, received.received_ms))
 
     def record_lease(self, datacenter: str, lease: Lease, now_ms: int) -> None:

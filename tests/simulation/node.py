@@ -24,6 +24,7 @@ from cqs.sharding.policy import Periods
 from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
 from cqs.store.scans import StoreScans
+from tests.simulation.api import Api
 from tests.simulation.cache import LinkConnector
 from tests.simulation.history import PopListener
 from tests.simulation.loop import Process
@@ -131,7 +132,7 @@ class SimulatedNode:
         expiry.delete, expiry.move = watch(expiry.delete), watch(expiry.move)
 
     async def _accept(self, engine: Engine) -> None:
-        self.engine = engine
+        self.engine, self.api = engine, Api(engine, self._world.shared_calls)
         await self._stop.wait()
         self.engine = None
         engine.waiters.end_all()

@@ -21,7 +21,7 @@ def test_a_cluster_that_refuses_every_send_fails(monkeypatch):
     async def refuse(*_, **__):
         raise ServiceUnavailable("planted")
 
-    monkeypatch.setattr("cqs.service.send.send_batch", refuse)
+    monkeypatch.setattr("cqs.service.send.send_all", refuse)
     seeds = islice((seed for seed in range(100) if draw_plan(seed).queues == (STANDARD,)), 2)
 
     assert [bool(simulate(seed).violations) for seed in seeds] == [True, True]

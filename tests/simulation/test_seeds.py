@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections import Counter
 
 import pytest
 
@@ -38,6 +39,15 @@ def test_a_hundred_seeds_break_no_promise(first):
 @pytest.mark.parametrize("batch", range(EXTENDED_BATCHES))
 def test_thousands_of_seeds_break_no_promise(batch):
     check(range(QUICK + SLOW + batch * BATCH, QUICK + SLOW + (batch + 1) * BATCH))
+
+
+@pytest.mark.slow
+def test_the_nodes_serve_calls_together_in_their_pipelines():
+    shared, seeds = Counter(), iter(range(SLOW))
+    while shared.keys() != {"SendMessageBatch", "ReceiveMessage", "DeleteMessage"}:
+        seed = next(seeds, None)
+        assert seed is not None, shared
+        shared += simulate(seed).world.shared_calls
 
 
 def compute_digests(seeds):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -65,6 +66,8 @@ class World:
         """Nodes and cache servers that stay dead."""
         self.asked: list[SimulatedNode] = []
         """If any, the only nodes that clients call."""
+        self.shared_calls: Counter[str] = Counter()
+        """By action, the calls that a pipeline has served together with another."""
         self.is_calm = self.is_drained = False
 
     def make_clock(self) -> VirtualClock:

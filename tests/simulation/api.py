@@ -1,0 +1,131 @@
+"""A node's API without HTTP: JSON requests go through its pipeline and its dispatcher, as they do on the fast path."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from collections import Counter
+from typing import Any, NamedTuple
+
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
+from cqs.api.dispatch import Dispatcher
+from cqs.api.pipeline import Pipeline
+from cqs.api.request import Reply, Request, RequestIds
+from cqs.api.urls import BaseUrls
+from cqs.identity import Caller
+from cqs.queue import QueueName
+from cqs.receipt import Receipt
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.service.receive import ReceiveRequest
+from cqs.util.eager import Run
+
+
+class Answered(NamedTuple):
+    """A received message, with what its handle says."""
+
+    body: str
+    message_id: str
+    group: str | None
+    handle: str
+    receipt: Receipt
+
+
+class _Dispatcher(Dispatcher):
+    """Replies with the exception itself, since the wire would hide a bug behind ServiceUnavailable."""
+
+    def _error_reply(self, family, codec, error, request_id, action):
+        return type(error).__name__, Reply(500, [(b"error", error)], b"")
+
+
+class _Connection:
+    """Of one call. `result`: the pipeline's reply, or the arguments for the dispatcher."""
+
+    def __init__(self) -> None:
+        self.run: Run | None = None
+        self.result: asyncio.Future = asyncio.get_running_loop().create_future()
+
+    def answer(self, reply: Reply) -> None:
+        if not self.result.cancelled():
+            self.result.set_result(reply)
+
+    def dispatch(self, request: Request, caller: Caller | None) -> None:
+        if not self.result.cancelled():
+            self.result.set_result((request, caller))
+
+
+class Api:
+    """Call it in the node's process. Calls raise the error that the client would be told of."""
+
+    def __init__(self, engine: Engine, shared: Counter[str]) -> None:
+        """`shared` counts by action the calls that the pipeline answered together with the one before."""
+        self.engine, self._shared = engine, shared
+        ids = RequestIds(random.Random(0))
+        self._dispatcher = _Dispatcher(engine, OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls())
+        self._pipeline = Pipeline(self._dispatcher, asyncio.get_running_loop())
+        self._last_run: Run | None = None
+
+    async def send(self, name: QueueName, inputs: list[MessageInput], producer: str) -> list[str | None]:
+        """Returns the id of each message; None = it failed alone."""
+        entries = [{"Id": one.body, **_to_members(one)} for one in inputs]
+        output = await self._call("SendMessageBatch", name, {"Entries": entries}, producer)
+        message_ids = {one["Id"]: one["MessageId"] for one in output.get("Successful", ())}
+        return [message_ids.get(one.body) for one in inputs]
+
+    async def receive(self, name: QueueName, request: ReceiveRequest) -> list[Answered]:
+        members = {
+            "MaxNumberOfMessages": request.count_max,
+            "VisibilityTimeout": request.visibility_ms // 1_000,
+            "WaitTimeSeconds": request.wait_ms // 1_000,
+            "ReceiveRequestAttemptId": request.attempt_id or None,
+            "AttributeNames": ["MessageGroupId"],
+        }
+        before = await self.engine.coherence.registry_sync.find(name)
+        output = await self._call("ReceiveMessage", name, members)
+        uids = [queue.uid for queue in (before, self.engine.registry.get(name)) if queue]
+        return [self._read_message(one, uids) for one in output.get("Messages", ())]
+
+    async def delete(self, name: QueueName, handle: str) -> None:
+        await self._call("DeleteMessage", name, {"ReceiptHandle": handle})
+
+    def _read_message(self, message: dict[str, Any], uids: list[int]) -> Answered:
+        handle, group = message["ReceiptHandle"], message.get("Attributes", {}).get("MessageGroupId")
+        receipt = next(filter(None, (self.engine.receipts.read(handle, uid) for uid in uids)))
+        return Answered(message["Body"], message["MessageId"], group, handle, receipt)
+
+    async def _call(self, action: str, name: QueueName, members: dict[str, Any], producer: str = "") -> dict[str, Any]:
+        head = {
+            b"x-amz-target": f"AmazonSQS.{action}".encode(),
+            b"content-type": b"application/x-amz-json-1.0",
+            b"x-cqs-producer": producer.encode(),
+        }
+        body = json.dumps({"QueueUrl": f"http://localhost/{name.account}/{name.name}", **members}).encode()
+        connection = _Connection()
+        assert self._pipeline.offer(connection, Request(b"POST", b"/", [], body, head=head), head)
+        try:
+            reply = await connection.result
+        except asyncio.CancelledError:
+            if connection.run is not None:
+                connection.run.cancel()
+            raise
+        if not isinstance(reply, Reply):
+            reply = await self._dispatcher.dispatch(*reply)
+        elif reply.status == 200:
+            self._shared[action] += connection.run is self._last_run
+            self._last_run = connection.run
+        if reply.status != 200:
+            raise dict(reply.headers)[b"error"]
+        return json.loads(reply.body or b"{}")
+
+
+def _to_members(message: MessageInput) -> dict[str, Any]:
+    attributes = {one.name: {"DataType": "String", "StringValue": one.value.decode()} for one in message.attributes}
+    return {
+        "MessageBody": message.body,
+        "MessageAttributes": attributes,
+        "DelaySeconds": message.delay_ms and message.delay_ms // 1_000,
+        "MessageGroupId": message.group,
+        "MessageDeduplicationId": message.dedup_id,
+    }
