@@ -13,13 +13,15 @@ from collections.abc import Mapping
 from enum import StrEnum
 from importlib import resources
 
+from cassandra import Unauthorized
+
 from cqs.errors import StoreUnavailable
 from cqs.features import SHARED_VERSIONS
 from cqs.store.cassandra.driver.connect import ClusterConnection
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import READ_META, REPLACE_META, Write, whole
+from cqs.store.cassandra.statements import READ_META, REPLACE_META, Write, qualified, whole
 
 VERSION = 1
 """Of a new keyspace; a feature may raise it (`cqs.features`)."""
@@ -30,11 +32,21 @@ _SECRET_NAME = "secret"
 _SECRET_BYTES = 32
 _COMMENT = re.compile(r"--[^\n]*")
 _TABLE_OF = re.compile(r"CREATE TABLE IF NOT EXISTS (\w+)")
+_BEFORE_TABLE = re.compile(r"^(CREATE TABLE IF NOT EXISTS|ALTER TABLE) ")
+_UNIFIED = re.compile(r"\{'class': 'UnifiedCompactionStrategy'[^}]*}")
+_LEVELED = "{'class': 'LeveledCompactionStrategy'}"
+"""For a ring with a node of Cassandra 4, which has no unified compaction."""
+_FIRST_META = "INSERT INTO meta (name, value) VALUES (%s, %s) IF NOT EXISTS"
 _GRACES = "SELECT table_name, gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = %s"
 _SET_GRACE = "ALTER TABLE {} WITH gc_grace_seconds = {}"
 _SPECULATIONS = "SELECT table_name, speculative_retry FROM system_schema.tables WHERE keyspace_name = %s"
 _SPECULATION = "speculative_retry = '50ms'"
-_CHANGED_GRACES = {"dirty_marks": (14_400, 60)}
+_CHANGED_GRACES = {
+    "dirty_marks": (14_400, 60),
+    "claims": (14_400, 600),
+    "nodes": (14_400, 600),
+    "move_tasks": (864_000, 14_400),
+}
 """gc_grace_seconds that an earlier schema.cql gave to a table, and today's. Where an operator set another, it stays."""
 
 
@@ -93,10 +105,11 @@ async def apply(options: Options, replicas: dict[str, int], grace_s: int | None 
             speculation = await outstanding_speculation(link, options)
             return await _update(link, options, outstanding(graces) + speculation + regraced)
         await _check_copies(link, options, replicas)
-        await link.ask(_create_keyspace(options, replicas or {link.datacenter: 1}))
+        if not await _replication(link, options):  # IF NOT EXISTS also needs the right to create keyspaces.
+            await _create_keyspace(link, options, replicas or {link.datacenter: 1})
         await _update(link, options, table_statements() + regraced)
         for name, value in ((_SECRET_NAME, os.urandom(_SECRET_BYTES).hex()), (_VERSION_NAME, str(VERSION))):
-            await link.ask("INSERT INTO meta (name, value) VALUES (%s, %s) IF NOT EXISTS", (name, value))
+            await link.ask(qualified(_FIRST_META, options.keyspace), (name, value))
         return Outcome.CREATED
     finally:
         await link.close()
@@ -115,8 +128,10 @@ async def read_version(options: Options) -> str | None:
 async def _update(link: ClusterConnection, options: Options, statements: list[str]) -> Outcome:
     if not statements:
         return Outcome.IN_PLACE
-    for statement in (f'USE "{options.keyspace}"', *statements):
-        await link.ask(statement)
+    if any(host.version.startswith("4.") for host in link.hosts()):
+        statements = [_UNIFIED.sub(_LEVELED, statement) for statement in statements]
+    for statement in statements:
+        await link.ask(_BEFORE_TABLE.sub(rf'\1 "{options.keyspace}".', statement))
     return Outcome.UPDATED
 
 
@@ -221,9 +236,19 @@ async def _check_copies(link: ClusterConnection, options: Options, replicas: dic
         )
 
 
-def _create_keyspace(options: Options, replicas: dict[str, int]) -> str:
+async def _create_keyspace(link: ClusterConnection, options: Options, replicas: dict[str, int]) -> None:
     counts = "".join(f", '{datacenter}': {int(count)}" for datacenter, count in replicas.items())
-    return (
+    statement = (
         f'CREATE KEYSPACE IF NOT EXISTS "{options.keyspace}"'
         f" WITH replication = {{'class': 'NetworkTopologyStrategy'{counts}}}"
     )
+    try:
+        await link.ask(statement)
+    except StoreUnavailable as error:
+        if not isinstance(error.__cause__, Unauthorized):
+            raise
+        raise StoreUnavailable(
+            f"There is no keyspace {options.keyspace} at {options.place}, and {options.user} may not create it. Ask "
+            f'the ring\'s operator for: {statement}; GRANT ALL PERMISSIONS ON KEYSPACE "{options.keyspace}" TO '
+            f"'{options.user}'"
+        ) from error
