@@ -4,8 +4,10 @@ tests/conftest.py."""
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 
 from cqs.store.cassandra import Options
+from deploy.cluster.guardrails import PASSWORD, PASSWORD_FILE, ROLE
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Node, Ring, Tuning
@@ -24,10 +26,18 @@ def brief_java() -> dict[str, str]:
 def options_of(ring: Ring, keyspace: str = "cqs") -> Options:
     """Options to connect to the ring, with long timeouts."""
     hosts = tuple(ring.contact_points)
-    return Options(hosts=hosts, port=ring.port, keyspace=keyspace, connect_ms=_ANSWER_MS, request_ms=_ANSWER_MS)
+    options = Options(hosts=hosts, port=ring.port, keyspace=keyspace, connect_ms=_ANSWER_MS, request_ms=_ANSWER_MS)
+    return replace(options, user=ROLE, password=PASSWORD) if ring.tuning.has_login else options
+
+
+def to_login_flags(options: Options) -> list[str]:
+    """Returns the arguments with which a command or a Spark job logs in to a guarded ring; none for another ring."""
+    is_guarded = (options.user, options.password) == (ROLE, PASSWORD)
+    return ["--cassandra-user", ROLE, "--cassandra-password-file", str(PASSWORD_FILE)] if is_guarded else []
 
 
 def to_flags(options: Options) -> list[str]:
     """Returns the arguments of `cqs serve` for the keyspace."""
     hosts = [word for host in options.hosts for word in ("--cassandra", host)]
-    return [*hosts, "--cassandra-port", str(options.port), "--cassandra-keyspace", options.keyspace]
+    place = [*hosts, "--cassandra-port", str(options.port), "--cassandra-keyspace", options.keyspace]
+    return place + to_login_flags(options)

@@ -6,7 +6,15 @@ from __future__ import annotations
 import re
 import subprocess
 
-_RUNS = range(17, 24)
+from deploy.cluster.jars import IS_VERSION_4, SERVICES
+
+_RUNS, _TESTED = (range(11, 12), "11") if IS_VERSION_4 else (range(17, 24), "17 or 21")
+
+
+def read_options() -> list[str]:
+    """The options of every JVM. Java 11 would take `allow` for the name of a security manager's class."""
+    options = (SERVICES / "jvm.options").read_text().split()
+    return [one for one in options if not (IS_VERSION_4 and one.startswith("-Djava.security.manager"))]
 
 
 def advice() -> str:
@@ -18,4 +26,4 @@ def advice() -> str:
     found = re.search(r'version "(?:1\.)?(\d+)', told)
     if found is None or int(found[1]) in _RUNS:
         return ""
-    return f"Cassandra needs Java 17 or 21, and `java` is Java {found[1]}. "
+    return f"Cassandra needs Java {_TESTED}, and `java` is Java {found[1]}. "

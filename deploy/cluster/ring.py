@@ -17,23 +17,26 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from string import Template
 from typing import Literal
 
-from cassandra import OperationTimedOut, ReadTimeout
+from cassandra import ConsistencyLevel, OperationTimedOut, ReadTimeout, Unavailable
+from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, NoHostAvailable
 from cassandra.policies import WhiteListRoundRobinPolicy
 
-from deploy.cluster import jars, java
+from deploy.cluster import guardrails, jars, java
 from deploy.cluster.jars import CACHE, SERVICES, CassandraFailed
 from deploy.cluster.ports import ends_with_parent, free_ports, signals_held
 from deploy.cluster.started import Started
 
 START_S = 180
 JOIN_S = 120
+CONNECT_S = 30
 STOP_S = 20
 NODETOOL_S = 300
 TIMER_SLACK_NS = 1_000_000
@@ -53,7 +56,11 @@ class Tuning:
     takes a quarter less CPU. `is_started_once`: a node that ends forgets its schema, since changes of it are not
     flushed: without those dozens of fsyncs `cqs schema apply` takes a third of the CPU. `queued_ms_max`: a
     request that has waited longer for a thread is dropped (`native_transport_timeout`). `has_jmx`: the node listens
-    for `nodetool`, on loopback. `settings`: more lines for cassandra.yaml."""
+    for `nodetool`, on loopback. `settings`: more lines for cassandra.yaml.
+
+    `is_guarded`: clients log in as `guardrails.ROLE`, and the common guardrails limit their statements.
+    `is_foreign`: somebody else's ring. It is guarded, limits write timestamps too, so that a client needs a true clock,
+    and gives the role rights only on the keyspaces of `Ring.create_keyspace`."""
 
     tombstones_max: int = 100_000
     heap_min: str = "512m"
@@ -65,6 +72,19 @@ class Tuning:
     queued_ms_max: int = 12_000
     has_jmx: bool = False
     settings: tuple[str, ...] = ()
+    is_guarded: bool = False
+    is_foreign: bool = False
+
+    @property
+    def has_login(self) -> bool:
+        return self.is_guarded or self.is_foreign
+
+    @property
+    def yaml(self) -> str:
+        """What is added to cassandra.yaml. Of two lines for one setting, the later one is kept."""
+        lines = [*guardrails.LOGIN, *guardrails.STATEMENTS] if self.has_login else []
+        lines += [*guardrails.PERMISSIONS, *guardrails.TIMESTAMPS] if self.is_foreign else []
+        return "".join({line.partition(":")[0]: f"{line}\n" for line in (*lines, *self.settings)}.values())
 
     @property
     def java_options(self) -> list[str]:
@@ -110,7 +130,7 @@ class Node:
         (self.folder / "tmp").mkdir(exist_ok=True)
         conf = self.folder / "conf"
         command = ["java", f"-Xms{tuning.heap_min}", f"-Xmx{tuning.heap_max}"]
-        command += (SERVICES / "jvm.options").read_text().split()
+        command += java.read_options()
         command += [*tuning.java_options, *java_options]
         if tuning.has_jmx:
             (self._jmx_port,) = free_ports(["127.0.0.1"], 1)
@@ -148,7 +168,7 @@ class Node:
 
     def run_nodetool(self, *words: str) -> str:
         """Returns the command's output. The node needs `Tuning.has_jmx`. Raises CassandraFailed, TimeoutExpired."""
-        command = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", *(SERVICES / "jvm.options").read_text().split()]
+        command = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", *java.read_options()]
         command += [f"-Duser.home={self.folder}", f"-Dlogback.configurationFile={SERVICES / 'logback.xml'}"]
         command += ["-cp", jars.class_path(), "org.apache.cassandra.tools.NodeTool"]
         command += ["--host", "127.0.0.1", "--port", str(self._jmx_port), *words]
@@ -189,8 +209,11 @@ class Node:
             return len(answer) > 4 and answer[4] == _SUPPORTED
         return False
 
+    def read_log(self) -> str:
+        return (self.folder / "log").read_text(errors="replace")
+
     def end_of_log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace").strip()[-1_500:]
+        return self.read_log().strip()[-1_500:]
 
 
 class Ring(Started):
@@ -219,8 +242,35 @@ class Ring(Started):
             node.launch(self.tuning)
         for node in self.nodes[1:]:
             node.wait()
-        for node in self.nodes if len(self.nodes) > 1 else ():
+        for node in self.nodes if len(self.nodes) > 1 or self.tuning.has_login else ():
             self._wait_until_joined(node)
+        if self.tuning.has_login:
+            self.administer(
+                f"ALTER KEYSPACE system_auth WITH replication = {self._replicate_everywhere()}",
+                "SELECT * FROM system_auth.roles",  # Read repair copies the superuser to the new replicas.
+                f"CREATE ROLE IF NOT EXISTS {guardrails.ROLE} WITH LOGIN = true AND PASSWORD = '{guardrails.PASSWORD}'",
+            )
+
+    def administer(self, *statements: str) -> None:
+        """Runs CQL as the superuser, on all replicas. Raises the driver's errors."""
+        with self._build_client(self.nodes[0]) as cluster:
+            session = cluster.connect()
+            for statement in statements:
+                session.execute(statement, timeout=JOIN_S)
+
+    def create_keyspace(self, name: str) -> None:
+        """As the operator of a foreign ring does: no tables, a copy on each node, and all rights on it for the role."""
+        self.administer(
+            f'CREATE KEYSPACE "{name}" WITH replication = {self._replicate_everywhere()}',
+            f'GRANT ALL PERMISSIONS ON KEYSPACE "{name}" TO {guardrails.ROLE}',
+        )
+
+    def read_warnings(self) -> list[str]:
+        """What the nodes have logged about statements so far: guardrails, tombstones, large batches and the like."""
+        return [line for node in self.nodes for line in guardrails.find_complaints(node.read_log())]
+
+    def _replicate_everywhere(self) -> str:
+        return str({"class": "NetworkTopologyStrategy", **Counter(node.datacenter for node in self.nodes)})
 
     def stop(self) -> None:
         """Stops all nodes and removes their data. Idempotent."""
@@ -231,19 +281,32 @@ class Ring(Started):
     def _wait_until_joined(self, node: Node, seconds: float = JOIN_S) -> None:
         """Returns when the node knows all the others. Raises CassandraFailed."""
         deadline = time.monotonic() + seconds
-        while self._known_to(node) < len(self.nodes) - 1:
+        while self._known_to(node) < len(self.nodes):
             if time.monotonic() > deadline:
                 raise CassandraFailed(f"Cassandra on {node.address} did not meet the others in {seconds} s")
             time.sleep(0.2)
 
     def _known_to(self, node: Node) -> int:
-        """How many others the node knows; 0 if it does not answer in time, as on a busy machine."""
-        policy = WhiteListRoundRobinPolicy([node.address])
-        profiles = {EXEC_PROFILE_DEFAULT: ExecutionProfile(load_balancing_policy=policy)}
-        cluster = Cluster([node.address], port=self.port, execution_profiles=profiles, protocol_version=4)
-        with cluster, contextlib.suppress(NoHostAvailable, OperationTimedOut, ReadTimeout):
-            return len(list(cluster.connect().execute("SELECT peer FROM system.peers")))
+        """How many nodes it knows, with itself; 0 if it does not answer in time, or has no superuser yet."""
+        failures = NoHostAvailable, OperationTimedOut, ReadTimeout, Unavailable
+        with self._build_client(node) as cluster, contextlib.suppress(*failures):
+            return 1 + len(list(cluster.connect().execute("SELECT peer FROM system.peers")))
         return 0
+
+    def _build_client(self, node: Node) -> Cluster:
+        policy = WhiteListRoundRobinPolicy([node.address])
+        profile = ExecutionProfile(load_balancing_policy=policy, consistency_level=ConsistencyLevel.ALL)
+        login = PlainTextAuthProvider(guardrails.SUPERUSER, guardrails.SUPERUSER)
+        return Cluster(
+            [node.address],
+            port=self.port,
+            execution_profiles={EXEC_PROFILE_DEFAULT: profile},
+            protocol_version=4,
+            auth_provider=login if self.tuning.has_login else None,
+            connect_timeout=CONNECT_S,
+            control_connection_timeout=CONNECT_S,
+            schema_metadata_enabled=False,
+        )
 
     def add_node(self, datacenter: str, *, is_bootstrapped: bool = True) -> Node:
         """Configures an empty node on the next address, without starting it. `is_bootstrapped`: at its first start it
@@ -265,9 +328,8 @@ class Ring(Started):
             paxos=self.tuning.paxos,
             queued_ms_max=self.tuning.queued_ms_max,
             tombstones_max=self.tuning.tombstones_max,
-            tombstones_warn=max(1, self.tuning.tombstones_max // 4),
         )
-        (conf / "cassandra.yaml").write_text(text + "".join(f"{line}\n" for line in self.tuning.settings))
+        (conf / "cassandra.yaml").write_text(text + self.tuning.yaml)
         (conf / "cassandra-rackdc.properties").write_text(f"dc={datacenter}\nrack=rack1\n")
         self.nodes.append(Node(folder, address, self.port, datacenter))
         return self.nodes[-1]

@@ -32,7 +32,7 @@ from cqs.store.interface import Lease, Store
 from cqs.store.sqlite.store import SqliteStore
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
-from tests.cassandra_server import Ring, options_of
+from tests.cassandra_server import Ring, options_of, to_login_flags
 from tests.drills.link import End, Link
 from tests.redis_server import RedisProcess
 
@@ -206,6 +206,8 @@ class Place:
             for _ in range(1, self._servers):
                 await self.start_redis()
         if self.ring is not None:
+            if self.ring.tuning.is_foreign:
+                await asyncio.to_thread(self.ring.create_keyspace, self._keyspace)
             await schema.apply(self.options(), self._copies())
         for number, port in enumerate(free_ports(["127.0.0.1"], self._count)):
             folder = self.folder / f"node{number}"
@@ -236,6 +238,7 @@ class Place:
         flags += [word for redis in self.more_redis for word in ("--redis", redis.url)]
         if self.ring is not None:
             flags += ["--cassandra-keyspace", self._keyspace, *await self._cassandra_flags()]
+            flags += to_login_flags(self.options())
         return flags
 
     async def _cassandra_flags(self) -> list[str]:

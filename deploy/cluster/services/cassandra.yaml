@@ -31,7 +31,6 @@ memtable_heap_space: 128MiB
 memtable_offheap_space: 128MiB
 file_cache_size: 64MiB
 key_cache_size: 8MiB
-tombstone_warn_threshold: $tombstones_warn
 tombstone_failure_threshold: $tombstones_max
 request_timeout: 5s
 read_request_timeout: 5s
