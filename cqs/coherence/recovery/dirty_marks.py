@@ -66,6 +66,9 @@ FRESH_S = 1.0
 """A node trusts the cache only if it has read the marks within this time."""
 POLL_S = 0.25
 """Between two reads of the marks; longer if the last read took longer."""
+IDLE_AFTER_S, IDLE_POLL_S = 2.0, 0.6
+"""A node that has not needed the marks for a while lets them get this old, which is still fresh for its next receive.
+With the read of each heartbeat, that makes two reads a second."""
 LINGER_S = 3.0
 """How long a mark stays after the last receive served from the store under it, even if nothing else needs it."""
 _log = structlog.get_logger("cqs.marks")
@@ -92,6 +95,8 @@ class DirtyMarks:
         """Marks of this incarnation, as of the last read, whose write or removal had an unknown outcome."""
         self._read_s = float("-inf")
         """When the last read of all marks began."""
+        self._needed_s = float("-inf")
+        """When `is_suspect` was last asked."""
         self.heartbeat_s = float("-inf")
         """When the last successful heartbeat began. Without one, nodes that count this one as dead may serve its shards
         from other cache servers (`cqs.cluster.server_lists`)."""
@@ -110,7 +115,7 @@ class DirtyMarks:
         """Whether messages taken from the shard's cache must be checked against the store: it is marked, or may be."""
         if self.cluster.is_standalone:
             return False
-        now_s = self.clock.monotonic_s()
+        now_s = self._needed_s = self.clock.monotonic_s()
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
 
     async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
@@ -154,6 +159,15 @@ class DirtyMarks:
             with contextlib.suppress(CqsError):
                 await self.read()
             await self.clock.sleep(max(POLL_S, self.clock.monotonic_s() - began_s))
+            await self._wait_while_idle()
+
+    async def _wait_while_idle(self) -> None:
+        """Returns when the marks are needed, or the last read is IDLE_POLL_S old."""
+        while not self.own and (now_s := self.clock.monotonic_s()) - self._needed_s >= IDLE_AFTER_S:
+            left_s = round(self._read_s + IDLE_POLL_S - now_s, 3)
+            if left_s <= 0:
+                return
+            await self.clock.sleep(min(left_s, POLL_S))
 
     async def read(self) -> None:
         """Reads all marks once."""
