@@ -12,7 +12,7 @@
 --   * gc_grace is 4 hours: longer than hints live (3 h by default), and short enough that a partition carries the
 --     tombstones of hours and not of days. A replica that missed a delete and is not repaired within that time brings
 --     the message back (a duplicate, never a loss), so `cqs schema apply --gc-grace` sets it for messages. What comes
---     back in the other tables with 4 hours has expired or does no harm. Dirty marks: a minute, see there.
+--     back in the other tables with 4 hours has expired or does no harm. Shorter ones are explained below.
 --     A round of `nodetool repair --full --partitioner-range` over all nodes must start every half gc_grace.
 --   * No TimeWindowCompactionStrategy: deletes would land in today's window, and never meet their messages.
 --     UnifiedCompactionStrategy with parameter N is between tiered and leveled: a tombstone meets its message after few
@@ -58,9 +58,14 @@ CREATE TABLE IF NOT EXISTS confirmations (
   AND compaction = {'class': 'UnifiedCompactionStrategy', 'scaling_parameters': 'N'};
 
 -- Deduplication ids and the last sequence of a FIFO queue: one partition per queue, so that one conditional batch takes
--- ids and sequences for many sends in one round. 60 bytes per send for 5 minutes; read only by its full key. Rows end
--- by TTL. A scope of its own holds notices, few and rare: messages of unknown outcome that are being decided about
+-- ids and sequences for many sends in one round. A claim is read only by its full key. A scope of its own holds
+-- notices, few and rare: messages of unknown outcome that are being decided about
 -- (cqs/store/cassandra/dedup/in_doubt.py).
+--
+-- Rows end by TTL, and the key of each stays for gc_grace after that. Ten minutes are enough, without any repair. They
+-- are the TTL of a notice and twice the window of a claim, so a row that a replica brings back has ended either way.
+-- Hints and unfinished Paxos rounds may be dropped after that time too: their claims have ended, and their sequence
+-- numbers, which begin with the time, are below any new one.
 CREATE TABLE IF NOT EXISTS claims (
     queue_uid bigint,
     generation int,
@@ -73,7 +78,7 @@ CREATE TABLE IF NOT EXISTS claims (
     claimed_ms bigint,
     expires_ms bigint,
     PRIMARY KEY (queue_uid, generation, scope, dedup_id)
-) WITH gc_grace_seconds = 14400
+) WITH gc_grace_seconds = 600
   AND compaction = {'class': 'UnifiedCompactionStrategy', 'scaling_parameters': 'N'};
 
 -- Leases: what was received, by the minute in which it becomes visible again, so that the receives of one moment are
@@ -168,6 +173,8 @@ CREATE TABLE IF NOT EXISTS dropped_queues (
     PRIMARY KEY ((account, name))
 ) WITH default_time_to_live = 7200;
 
+-- Read whole, past a tombstone for each task that has expired within gc_grace. A deleted task that comes back is behind
+-- the newest ones of its queue, which alone are read, and it expires before them.
 CREATE TABLE IF NOT EXISTS move_tasks (
     account text,
     name text,                  -- the source queue
@@ -175,7 +182,8 @@ CREATE TABLE IF NOT EXISTS move_tasks (
     handle text,
     definition text,            -- JSON of cqs.store.interface.MoveTask
     PRIMARY KEY ((account, name), started_ms, handle)
-) WITH CLUSTERING ORDER BY (started_ms DESC, handle DESC);
+) WITH CLUSTERING ORDER BY (started_ms DESC, handle DESC)
+  AND gc_grace_seconds = 14400;
 
 -- Storage ids whose messages are garbage (a purged generation, a deleted queue), until their partitions have been
 -- deleted in the background.
@@ -212,13 +220,14 @@ CREATE TABLE IF NOT EXISTS news (
 ) WITH gc_grace_seconds = 14400
   AND default_time_to_live = 7200;
 
--- Live nodes: a row ends by TTL when its node no longer renews it.
+-- Live nodes: a row ends by TTL when its node no longer renews it. Nothing is deleted, so nothing can come back, and
+-- gc_grace is short: for so long every read passes a tombstone for each node that has stopped.
 CREATE TABLE IF NOT EXISTS nodes (
     datacenter text,
     node text,
     definition text,            -- JSON, the node's own account of itself
     PRIMARY KEY (datacenter, node)
-) WITH gc_grace_seconds = 14400;
+) WITH gc_grace_seconds = 600;
 
 -- Who holds a task that only one node may do. A lease: ends by TTL unless renewed.
 CREATE TABLE IF NOT EXISTS leaderships (
@@ -236,7 +245,7 @@ CREATE TABLE IF NOT EXISTS homes (
 );
 
 -- What a cache did not confirm to a node during an outage: addresses from low to high must be refilled. Per data
--- centre, since caches are; one small partition that every node reads four times a second. An outage leaves one
+-- centre, since caches are; one small partition that every node reads several times a second. An outage leaves one
 -- tombstone per queue and node there, and with 100,000 of them it can't be read, which stops all FIFO queues: so
 -- gc_grace is a minute. A mark that a replica brings back because of that costs a look, and is removed again by its
 -- node or by the one that takes over.
