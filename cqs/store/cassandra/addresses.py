@@ -3,7 +3,7 @@
     queue_id, row  │  at = milliseconds (42), counter (20)  │  incarnation (50)
     partition key  │  clustering, in order of time          │  clustering
 
-    INSERT … USING TIMESTAMP t        DELETE … USING TIMESTAMP t + 1        t = the address's time in microseconds
+    INSERT … USING TIMESTAMP t        DELETE … USING TIMESTAMP t + 1 or later     t = the address's time in microseconds
 
 So the writes of a message are ordered by their meaning, not by when they arrive.
 """

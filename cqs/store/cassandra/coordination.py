@@ -12,6 +12,7 @@ nodes remember which announcements they have read, rather than a point in time.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from uuid import UUID
 
 import msgspec
@@ -35,6 +36,7 @@ LOOK_BACK_MINUTES = 1
 MINUTES_MAX = 60
 REMOVAL_AHEAD_MS = 60_000
 """More than clocks differ, and less than Cassandra's guardrail maximum_timestamp is commonly set to."""
+RENEWED_KEPT = 16
 PROBES = 16
 """Partitions that are read to find out whether any of them has its quorum."""
 _ACTIVE, _ACTIVE_TTL_S = "active in", 3 * PERIOD_MS // 1_000
@@ -55,6 +57,8 @@ class CassandraCoordination:
         self._minute = clock.now_ms() // MINUTE_MS
         self._marked_us: dict[cql.Row, int] = {}
         """The write timestamps of the dirty marks that were read last, by key."""
+        self._renewed: deque[tuple[str, str]] = deque(maxlen=RENEWED_KEPT)
+        """Name and holder of the leases that were renewed last. Their next renewal needs no read."""
 
     @property
     def datacenter(self) -> str:
@@ -93,14 +97,19 @@ class CassandraCoordination:
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:
         """While another holds the lease, this costs one read and no Paxos round. The read can only refuse: a lease is
         granted by a conditional write alone."""
-        if any(known != holder for (known,) in whole(await self._session.read(cql.READ_LEAD, (name,)))):
+        if (name, holder) in self._renewed:
+            self._renewed.remove((name, holder))
+        elif any(known != holder for (known,) in whole(await self._session.read(cql.READ_LEAD, (name,)))):
             return False
         ttl_s = _ttl_s(ttl_ms)
 
         async def renew() -> bool:
             return (await self._decide(Write(cql.RENEW_LEAD, (ttl_s, holder, name, holder))))[0]
 
-        return await renew() or (await decide(self._session, [Write(cql.TAKE_LEAD, (name, holder, ttl_s))], renew))[0]
+        if await renew():
+            self._renewed.append((name, holder))
+            return True
+        return (await decide(self._session, [Write(cql.TAKE_LEAD, (name, holder, ttl_s))], renew))[0]
 
     async def resign(self, name: str, holder: str) -> None:
         await self._decide(Write(cql.RESIGN_LEAD, (name, holder)))
@@ -204,8 +213,9 @@ class CassandraCoordination:
         is_too_long = now - first > MINUTES_MAX
         fresh: list[Announcement] = []
         heard: dict[UUID, int] = {}
-        for minute in range(now - LOOK_BACK_MINUTES if is_too_long else first, now + LOOK_BACK_MINUTES + 1):
-            for stamp, one in await self._fresh(minute):
+        minutes = range(now - LOOK_BACK_MINUTES if is_too_long else first, now + LOOK_BACK_MINUTES + 1)
+        for minute, stamps in sorted((await self._find_unheard(minutes)).items()):
+            for stamp, one in await self._read_news(minute, stamps):
                 heard[stamp] = minute
                 fresh.append(one)
         self._minute = now
@@ -213,11 +223,17 @@ class CassandraCoordination:
         self._heard = {stamp: minute for stamp, minute in self._heard.items() if minute >= now - 2 * LOOK_BACK_MINUTES}
         return None if is_too_long else fresh
 
-    async def _fresh(self, minute: int) -> list[tuple[UUID, Announcement]]:
-        """The minute's news that this node has not heard. During an outage there may be a lot of news: only unheard
-        rows are read in full."""
-        stamps = [stamp for (stamp,) in await self._session.all(cql.NEWS_STAMPS, (minute,))]
-        unheard = [stamp for stamp in stamps if stamp not in self._heard]
+    async def _find_unheard(self, minutes: range) -> dict[int, list[UUID]]:
+        """The stamps of the news that this node has not heard, by minute. During an outage there may be a lot of news,
+        so only these are read in full."""
+        unheard: dict[int, list[UUID]] = {}
+        for asked in cql.split_keys(minutes, cql.PARTITION_KEYS_MAX):
+            for minute, stamp in await self._session.all(cql.NEWS_STAMPS, (asked,)):
+                if stamp not in self._heard:
+                    unheard.setdefault(minute, []).append(stamp)
+        return unheard
+
+    async def _read_news(self, minute: int, unheard: list[UUID]) -> list[tuple[UUID, Announcement]]:
         found: list[tuple[UUID, Announcement]] = []
         for asked in cql.split_keys(unheard):
             rows = whole(await self._session.read(cql.READ_NEWS, (minute, asked)))

@@ -6,8 +6,8 @@
 --
 -- Rules for all tables:
 --   * Nothing that a message depends on is updated. Messages are added and removed, each with a write timestamp derived
---     from the message itself: INSERT t, DELETE t + 1, t = the address's time in microseconds. So a repeated insert, a
---     late one and a delete that comes first all end the same way, whatever the clocks of clients and servers say.
+--     from the message itself: INSERT t, DELETE after t, t = the address's time in microseconds. So a repeated insert,
+--     a late one and a delete that comes first all end the same way, whatever the clocks of clients and servers say.
 --     The price: an address is never reused; a move to another queue creates a new one.
 --   * gc_grace is 4 hours: longer than hints live (3 h by default), and short enough that a partition carries the
 --     tombstones of hours and not of days. A replica that missed a delete and is not repaired within that time brings

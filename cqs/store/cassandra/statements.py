@@ -43,10 +43,12 @@ class Statement:
 
     cql: str
     kind: Kind
+    page_rows: int = 0
+    """Where it is read in pages; 0 = as many as usual."""
 
 
-def _read(cql: str) -> Statement:
-    return Statement(cql, Kind.READ)
+def _read(cql: str, page_rows: int = 0) -> Statement:
+    return Statement(cql, Kind.READ, page_rows)
 
 
 def _write(cql: str) -> Statement:
@@ -221,7 +223,7 @@ MARK_ACTIVE = _write(
 )
 READ_ACTIVE = _read("SELECT queue_id FROM dirty_marks WHERE datacenter = ?")
 ANNOUNCE = _write("INSERT INTO news (minute, stamp, kind, subject) VALUES (?, now(), ?, ?)")
-NEWS_STAMPS = _read("SELECT stamp FROM news WHERE minute = ?")
+NEWS_STAMPS = _read("SELECT minute, stamp FROM news WHERE minute IN ?")
 READ_NEWS = _read("SELECT stamp, kind, subject FROM news WHERE minute = ? AND stamp IN ?")
 ADD_CHANGE = _write("INSERT INTO news (minute, stamp, subject) VALUES (?, ?, ?) USING TTL 0 AND TIMESTAMP ?")
 REMOVE_CHANGE = _write("DELETE FROM news USING TIMESTAMP ? WHERE minute = ? AND stamp = ?")
@@ -239,18 +241,21 @@ SAVE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, owner, defin
 DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
 
 _TOPIC = "account = ? AND name = ?"
-ALL_TOPICS = _read("SELECT account, name, subscription, definition FROM topics")
+_TOPIC_PAGE_ROWS = 400
+"""A row may be followed by two tombstones, and Cassandra warns of a page with more than 1,000."""
+ALL_TOPICS = _read("SELECT account, name, subscription, definition FROM topics", _TOPIC_PAGE_ROWS)
 TOPIC_NAMES = _read(
     "SELECT DISTINCT account, name FROM topics WHERE token(account, name) > ? AND token(account, name) <= ?"
 )
 _IDS = f"{_TOPIC} AND subscription >= ? AND subscription < ?"
-READ_TOPIC = _read(f"SELECT account, name, subscription, definition FROM topics WHERE {_IDS}")
+READ_TOPIC = _read(f"SELECT account, name, subscription, definition FROM topics WHERE {_IDS}", _TOPIC_PAGE_ROWS)
 SUBSCRIPTION_IDS = _read(f"SELECT subscription FROM topics WHERE {_IDS}")
 TOPIC_VERSION = _read(f"SELECT version FROM topics WHERE {_TOPIC} AND subscription = ''")
 SAVE_TOPIC = _decide(
     f"UPDATE topics SET version = ?, definition = ? WHERE {_TOPIC} AND subscription = '' IF version = ?"
 )
-DROP_TOPIC = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = '' IF version = ?")
+DROP_TOPIC = _decide(f"DELETE FROM topics WHERE {_TOPIC}")
+"""It can have no condition, so it goes into a batch with a SAVE_TOPIC that sets nothing."""
 SAVE_SUBSCRIPTION = _decide("INSERT INTO topics (account, name, subscription, definition) VALUES (?, ?, ?, ?)")
 DROP_SUBSCRIPTION = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = ?")
 DROP_SUBSCRIPTIONS = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription > ? AND subscription < ?")

@@ -4,8 +4,8 @@ All data centres decide a change together. One that decided alone would keep its
 its nodes would never notice. A keyspace of an earlier version lacks the table; its queues are served all the same.
 
 An unsubscribe deletes the whole range between its neighbours. That covers earlier tombstones, so a topic has about two
-for each subscription, however many came and went. Earlier versions left one for each unsubscribe, and a deleted topic
-leaves three: reads that meet too many are split.
+for each subscription, however many came and went. A topic is deleted as a partition, which Cassandra does not count as
+a tombstone. Earlier versions left one for each unsubscribe and three for a topic: reads that meet too many are split.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class Topics:
         assert topic is not None
         key, expected = (topic.account, topic.name), old.version if old else None
         if new is None:
-            writes = [Write(cql.DROP_TOPIC, (*key, expected)), Write(cql.DROP_SUBSCRIPTIONS, (*key, "", AFTER_NAMES))]
+            writes = [Write(cql.SAVE_TOPIC, (cql.UNSET, cql.UNSET, *key, expected)), Write(cql.DROP_TOPIC, key)]
         else:
             written, deleted = topic_rows.compare(old, new)
             writes = [Write(cql.SAVE_TOPIC, (new.version, topic_rows.encode(new), *key, expected))]
