@@ -347,6 +347,9 @@ CROWDED_OUT = _declare(
 )
 CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to begin because the node is at capacity.")
 CALLS_SHED = _declare("cqs_calls_shed_total", Kind.COUNTER, "Calls refused with 429 because of overload; should be 0.")
+CALLS_PIPELINED = _declare(
+    "cqs_calls_pipelined_total", Kind.COUNTER, "Sends, receives and deletes that were answered on the cheapest path."
+)
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(
     "cqs_unread_answers_cut_off_total",
