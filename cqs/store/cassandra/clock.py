@@ -21,7 +21,7 @@ LOOK_S = 1.0
 
 
 async def store_ms(session: Session) -> int:
-    """The time of one coordinator, whichever answers. Raises StoreUnavailable."""
+    """The time on which most of this data centre's hosts agree. Raises StoreUnavailable."""
     rows = await session.read(cql.READ_NOW, ())
     moment: datetime = rows[0][0]
     return round(moment.replace(tzinfo=UTC).timestamp() * 1_000)

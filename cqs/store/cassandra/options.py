@@ -10,7 +10,8 @@ from cqs.util.net import with_port
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """`datacenter`: the one whose replicas answer (LOCAL_QUORUM); "" = that of the first contact point that answers."""
+    """`datacenter`: the one whose replicas answer (LOCAL_QUORUM); "" = that of the first contact point that answers,
+    or else the only one that has replicas."""
 
     hosts: tuple[str, ...] = ("127.0.0.1",)
     port: int = 9042

@@ -25,6 +25,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.connect import HEDGE_S
 from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
 from cqs.store.cassandra.driver.reactor import build_connection_class
+from cqs.store.cassandra.driver.refusals import Refusals
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, UNANSWERED_BYTES_MAX
 from cqs.store.cassandra.statements import Write
@@ -82,7 +83,8 @@ def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = ()) -> Di
     )
     session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
     reactor = build_connection_class(asyncio.get_running_loop())
-    return DirectWriter(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1", set(suspects))
+    known = dict.fromkeys(cql.FREQUENT, prepared)
+    return DirectWriter(session, reactor, known, "cqs", "dc1", set(suspects), set(), Refusals(lambda: 0.0))
 
 
 async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:

@@ -35,7 +35,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from cassandra import ConsistencyLevel
+from cassandra import ConsistencyLevel, InvalidRequest, Unauthorized
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
 from cassandra.cluster import Session as DriverSession
@@ -83,11 +83,12 @@ def make_cluster(
     *,
     reaches_all: bool = False,
     suspects: Set[Any] = frozenset(),
+    excluded: Set[Any] = frozenset(),
 ) -> Cluster:
     """The driver's cluster, not yet connected. `connections`: the class that serves its sockets; by default the
     driver's own thread. `reaches_all`: connects to every node, including those of other data centres that no profile
-    uses. `suspects`: the hosts that are asked last, at any moment."""
-    profile = partial(_profile, options, suspects)
+    uses. `suspects`: the hosts that are asked last, at any moment. `excluded`: those that are not asked."""
+    profile = partial(_profile, options, suspects, excluded)
     connect_s = options.connect_ms / 1_000
     every = {_ALL: ExecutionProfile(load_balancing_policy=RoundRobinPolicy())} if reaches_all else {}
     return Cluster(
@@ -131,6 +132,7 @@ def quiet_driver() -> Iterator[None]:
 def _profile(
     options: Options,
     suspects: Set[Any],
+    excluded: Set[Any],
     *,
     is_decision: bool = False,
     is_each: bool = False,
@@ -140,7 +142,7 @@ def _profile(
     quorum = ConsistencyLevel.EACH_QUORUM if is_each else ConsistencyLevel.LOCAL_QUORUM
     serial = ConsistencyLevel.SERIAL if is_everywhere else ConsistencyLevel.LOCAL_SERIAL
     return ExecutionProfile(
-        load_balancing_policy=SuspectsLast(options.datacenter, suspects),
+        load_balancing_policy=SuspectsLast(options.datacenter, suspects, excluded),
         retry_policy=FallthroughRetryPolicy(),
         consistency_level=quorum if level is None else level,
         serial_consistency_level=serial if is_decision else None,
@@ -183,6 +185,17 @@ def _is_down(session: Session, host: Any) -> bool:
     return host.is_up is False or (pool is not None and pool.is_shutdown)
 
 
+def _get_local(cluster: Cluster) -> str:
+    return str(cluster.profile_manager.default.load_balancing_policy._child_policy.local_dc)
+
+
+def _list_replicated(cluster: Cluster, keyspace: str) -> list[str]:
+    """The data centres that have hosts, and replicas of the keyspace; empty if it is not replicated by data centre."""
+    found = cluster.metadata.keyspaces.get(keyspace)
+    copies = getattr(found and found.replication_strategy, "dc_replication_factors", {})
+    return sorted({host.datacenter for host in cluster.metadata.all_hosts() if copies.get(host.datacenter)})
+
+
 PER_NODE_S = 10.0
 
 
@@ -199,26 +212,33 @@ class ClusterConnection:
         self._loop: asyncio.AbstractEventLoop
         self._reactor: type[LoopConnection]
         self._suspects: set[Any] = set()
+        self._excluded: set[Any] = set()
         self._reconnecting: asyncio.Task[None] | None = None
 
     @property
     def datacenter(self) -> str:
         """The data centre whose replicas answer."""
         assert self._cluster is not None
-        policy = self._cluster.profile_manager.default.load_balancing_policy
-        return self._options.datacenter or str(policy._child_policy.local_dc)
+        return self._options.datacenter or _get_local(self._cluster)
 
     async def connect(self) -> None:
         """Finds the cluster, without using a keyspace yet. Raises StoreUnavailable within about `connect_ms` a host."""
         self._loop = asyncio.get_running_loop()
         self._reactor = build_connection_class(self._loop, partial(find_certificate_name, self._options))
         with quiet_driver():
-            self._use(await self._open(self._options))
+            session = await self._open(self._options)
+            replicated = _list_replicated(session.cluster, self._options.keyspace)
+            if not self._options.datacenter and len(replicated) == 1 and _get_local(session.cluster) not in replicated:
+                await asyncio.to_thread(session.cluster.shutdown)  # The first contact point is in a wrong data centre.
+                session = await self._open(replace(self._options, datacenter=replicated[0]))
+            self._use(session)
 
     async def _open(self, options: Options) -> DriverSession:
         cluster = None
         try:
-            cluster = make_cluster(options, self._reactor, reaches_all=self._reaches_all, suspects=self._suspects)
+            cluster = make_cluster(
+                options, self._reactor, reaches_all=self._reaches_all, suspects=self._suspects, excluded=self._excluded
+            )
             session: DriverSession = await asyncio.to_thread(cluster.connect, None, self._reaches_all)
         except (Exception, asyncio.CancelledError) as error:
             if cluster is not None:
@@ -261,11 +281,15 @@ class ClusterConnection:
             await asyncio.to_thread(spare.shutdown)
 
     async def ask(self, cql: str, values: Sequence[object] = ()) -> list[tuple[Any, ...]]:
-        """Runs CQL that is not prepared: for schema and start-up only."""
+        """Runs CQL that is not prepared: for schema and start-up only. If a host refuses it, the next is asked."""
         session = self._opened()
         query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
+        execute = partial(asyncio.to_thread, session.execute, query, tuple(values) or None, 60.0)
         try:
-            return list(await asyncio.to_thread(session.execute, query, tuple(values) or None, 60.0))
+            if len(self._pools()) > 1:
+                with suppress(InvalidRequest, Unauthorized):
+                    return list(await execute())
+            return list(await execute())
         except Exception as error:
             raise translate_error(error, Kind.READ, self._place) from error
 
@@ -287,7 +311,19 @@ class ClusterConnection:
 
     def hosts(self) -> tuple[StoreHost, ...]:
         """As the driver knows them now; queries no host. Empty when closed."""
-        return list_hosts(self._cluster, self._reactor.refusals) if self._cluster is not None else ()
+        return list_hosts(self._cluster, self._describe_faults()) if self._cluster is not None else ()
+
+    def _describe_faults(self) -> dict[str, str]:
+        """By address, what is wrong with a host's configuration."""
+        cluster, keyspace = self._opened().cluster, self._options.keyspace
+        replicated = _list_replicated(cluster, keyspace)
+        misplaced = {
+            host.address: f"it is in the data centre {host.datacenter}, where keyspace {keyspace} has no replicas. "
+            "Correct its data centre, or remove it from the setting cassandra."
+            for host in cluster.metadata.all_hosts()
+            if replicated and host.datacenter not in (None, *replicated) and host.endpoint in cluster.endpoints_resolved
+        }
+        return misplaced | {address: text for address, text in self._reactor.refusals.copy().items() if text}
 
     @property
     def is_half_down(self) -> bool:

@@ -35,6 +35,7 @@ from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessag
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.errors import was_never_sent
 from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
+from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.statements import UNSET, Statement, Write
 
@@ -135,15 +136,19 @@ class DirectWriter:
         keyspace: str,
         here: str,
         suspects: Set[Any],
+        excluded: Set[Any],
+        refusals: Refusals,
     ) -> None:
         """`session`: the driver's, connected. `here`: the data centre whose nodes are asked, except for the
-        hosts in `suspects`."""
+        hosts in `suspects` and `excluded`."""
         self._session = session
         self._reactor = reactor
         self._packers = {statement: Packer(prepared[statement]) for statement in statements.FREQUENT}
         self._keyspace = keyspace
         self._here = here
         self._suspects = suspects
+        self._excluded = excluded
+        self._refusals = refusals
         self.waiting = 0
         """Attempts in progress."""
 
@@ -163,7 +168,7 @@ class DirectWriter:
             pool is None
             or len(request.body) > BYTES_MAX
             or (len(request.body) > SMALL_REQUEST_BYTES and not has_room(pool))
-            or not send_over(pool, request, partial(self._answered, waiter))
+            or not send_over(pool, request, partial(self._answered, waiter, pool, writes[0].statement))
         ):
             return Attempt.UNSENT
         timer = self._reactor.loop.call_later(wait_s, settle, waiter, Attempt.SENT)
@@ -177,13 +182,19 @@ class DirectWriter:
     def _pool_of(self, partition_key: bytes) -> Any:
         """The driver's pool of the partition's last live replica here; None if there is none."""
         for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
+            if self._excluded and host in self._excluded:
+                continue
             pool = self._session._pools.get(host)
             is_live = pool is not None and not pool.is_shutdown and host.is_up
             if is_live and host.datacenter == self._here and not (self._suspects and host in self._suspects):
                 return pool
         return None
 
-    def _answered(self, waiter: asyncio.Future[Attempt], answer: object) -> None:
+    def _answered(self, waiter: asyncio.Future[Attempt], pool: Any, statement: Statement, answer: object) -> None:
+        if isinstance(answer, ErrorMessage) and is_refusal(error := answer.to_exception()):
+            self._refusals.record(pool.host.address, statement, error)
+        elif self._refusals and isinstance(answer, ResultMessage):
+            self._refusals.record_success(pool.host.address, statement)
         self._reactor.tell(classify_response(answer), waiter)
 
 

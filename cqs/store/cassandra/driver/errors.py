@@ -14,6 +14,8 @@ level mean that no proposal was accepted.
 
 from __future__ import annotations
 
+import re
+
 from cassandra import (
     AuthenticationFailed,
     ConsistencyLevel,
@@ -45,6 +47,7 @@ _NEVER_SENT = (
 )
 
 
+_SERVER_MESSAGE = re.compile(r'message="(.+)"$')
 _NO_POOL = "Host has been marked down or removed"
 _WRONG_LOGIN = "user or password is wrong."
 
@@ -111,6 +114,8 @@ def describe_error(error: Exception) -> str:
     if isinstance(error, AuthenticationFailed):
         return _WRONG_LOGIN
     text = " ".join(str(error).split())
+    if isinstance(error, InvalidRequest | Unauthorized) and (found := _SERVER_MESSAGE.search(text)):
+        text = found[1].rstrip(".") + "."
     return text[:300] or type(error).__name__
 
 

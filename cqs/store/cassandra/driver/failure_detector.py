@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Set
 from functools import partial
+from itertools import filterfalse
 from math import inf
 from typing import Any, NamedTuple
 
@@ -47,14 +48,18 @@ class GivenUp(OperationTimedOut):  # type: ignore[misc]
 
 class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
     """The driver's order of coordinators, replicas first, with the suspects moved to its end. A query with the
-    attribute `may_ask` skips the hosts for which that function is false when their turn comes."""
+    attribute `may_ask` skips the hosts for which that function is false when their turn comes. No query goes to a
+    host in `excluded`."""
 
-    def __init__(self, datacenter: str, suspects: Set[Any]) -> None:
+    def __init__(self, datacenter: str, suspects: Set[Any], excluded: Set[Any] = frozenset()) -> None:
         super().__init__(DCAwareRoundRobinPolicy(datacenter))
         self._suspects = suspects
+        self._excluded = excluded
 
     def make_query_plan(self, working_keyspace: str | None = None, query: Any = None) -> Iterator[Any]:
         plan: Iterator[Any] = super().make_query_plan(working_keyspace, query)
+        if self._excluded and query is not None:
+            plan = filterfalse(self._excluded.__contains__, plan)
         if self._suspects:
             plan = iter(sorted(plan, key=self._suspects.__contains__))
         return filter(query.may_ask, plan) if hasattr(query, "may_ask") else plan

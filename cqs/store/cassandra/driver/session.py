@@ -7,6 +7,9 @@ get two thirds of it in all, less what a write has waited for others to its part
 Writes of messages and leases are first tried in a cheaper way (`direct_write`), within the same time.
 `failure_detector` keeps all of them from waiting for one node that was lost. One small write at a time is timed for
 `congestion`.
+
+Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
+clock is sent none (`ring_clock`).
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -44,6 +48,8 @@ from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.failure_detector import FailureDetector
 from cqs.store.cassandra.driver.reactor import settle
+from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
+from cqs.store.cassandra.driver.ring_clock import RingClock
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
@@ -73,6 +79,8 @@ class Session(ClusterConnection):
         self._request_s = options.request_ms / 1_000
         self._hedge_s = min(HEDGE_S, self._request_s / 6)
         self._silence = Breaker(options.place, self._probe, now_s)
+        self._refusals = Refusals(now_s)
+        self._ring_clock = RingClock(self._ask_time, self._excluded, now_s)
         self._probes = count()
         self._prepared: dict[Statement, Any] = {}
         self._direct_writer: DirectWriter | None = None
@@ -87,6 +95,7 @@ class Session(ClusterConnection):
         await self.prepare_more(statements.ALL)
         self._detector = FailureDetector(self._reactor, self._pools, self._count_waiting, self._suspects, self._now_s)
         self._use(self._opened())
+        await self._ring_clock.vote(self._pools())
 
     async def prepare_more(self, wanted: Sequence[Statement]) -> None:
         """Raises StoreUnavailable."""
@@ -110,8 +119,19 @@ class Session(ClusterConnection):
         super()._use(session)
         if self._prepared:
             self._direct_writer = DirectWriter(
-                session, self._reactor, self._prepared, self._options.keyspace, self.datacenter, self._suspects
+                session,
+                self._reactor,
+                self._prepared,
+                self._options.keyspace,
+                self.datacenter,
+                self._suspects,
+                self._excluded,
+                self._refusals,
             )
+
+    def _describe_faults(self) -> dict[str, str]:
+        clocks = {host.address: text for host, text in self._ring_clock.skewed.items()}
+        return self._refusals.describe() | clocks | super()._describe_faults()
 
     async def close(self) -> None:
         """Callers that wait get StoreUnavailable. Idempotent."""
@@ -125,10 +145,23 @@ class Session(ClusterConnection):
             settle(waiter, StoreUnavailable(CLOSED))
 
     async def read(self, statement: Statement, values: Sequence[object], profile: str = PLAIN) -> list[Row]:
-        """All rows of a query that limits their number itself, or that returns few."""
+        """All rows of a query that limits their number itself, or that returns few. READ_NOW gives the time on
+        which most hosts agree."""
         self._admitted([Write(statement, values)])
-        counts = statement is not statements.READ_NOW and profile == PLAIN
-        return (await self._call(Kind.READ, lambda: self._bound(statement, values), profile, is_of_quorum=counts)).rows
+        if statement is statements.READ_NOW:
+            return [(datetime.fromtimestamp(await self._ring_clock.read(self._pools()), UTC),)]
+        make = partial(self._bound, statement, values)
+        return (await self._call(Kind.READ, statement, make, profile, is_of_quorum=profile == PLAIN)).rows
+
+    async def _ask_time(self, host: Any) -> float:
+        statement = statements.READ_NOW
+        make = partial(self._bound, statement, ())
+        if host is None:
+            answer = await self._call(Kind.READ, statement, make, is_of_quorum=False)
+        else:
+            answer = await self._once(make(), Kind.READ, PLAIN, self._request_s / 3, host=host, statement=statement)
+        moment: datetime = answer.rows[0][0]
+        return moment.replace(tzinfo=UTC).timestamp()
 
     async def pages(
         self, statement: Statement, values: Sequence[object] = (), profile: str = PLAIN
@@ -138,12 +171,12 @@ class Session(ClusterConnection):
 
         def make() -> Any:
             bound = self._bound(statement, values)
-            bound.fetch_size = PAGE_ROWS
+            bound.fetch_size = statement.page_rows or PAGE_ROWS
             return bound
 
         while True:
             self._admitted([Write(statement, values)])
-            answer = await self._call(Kind.READ, make, profile, paging_state, tries=1)
+            answer = await self._call(Kind.READ, statement, make, profile, paging_state, tries=1)
             yield answer.rows
             if (paging_state := answer.paging_state) is None:
                 return
@@ -177,12 +210,20 @@ class Session(ClusterConnection):
             self._silence.answered()
             return
         make = partial(self._build_write, writes)
-        await self._call(Kind.WRITE, make, profile, began_s=began_s, since_s=since_s, was_sent=attempt is Attempt.SENT)
+        await self._call(
+            Kind.WRITE,
+            writes[0].statement,
+            make,
+            profile,
+            began_s=began_s,
+            since_s=since_s,
+            was_sent=attempt is Attempt.SENT,
+        )
 
     async def write_everywhere(self, write: Write) -> None:
         """Durable in every data centre when it returns."""
         self._admitted([write])
-        await self._call(Kind.WRITE, partial(self._bound, *write), EVERYWHERE, tries=1)
+        await self._call(Kind.WRITE, write.statement, partial(self._bound, *write), EVERYWHERE, tries=1)
 
     @property
     def may_decide_alone(self) -> bool:
@@ -193,7 +234,8 @@ class Session(ClusterConnection):
         """A conditional write, or several in one partition that are applied all or none. On OutcomeUnknown, retry.
         `is_here`: this data centre decides alone, also about the catalogue; only where it `may_decide_alone`."""
         profile = DECIDE if statements.CATALOGUE.isdisjoint(self._admitted(writes)) or is_here else CATALOGUE
-        answer = await self._call(Kind.DECIDE, lambda: self._joined(writes, is_idempotent=False), profile, tries=1)
+        make = partial(self._joined, writes, is_idempotent=False)
+        answer = await self._call(Kind.DECIDE, writes[0].statement, make, profile, tries=1)
         found = [row for row in answer.rows if len(row) > 1]
         return Decision(True, []) if answer.rows[0]["[applied]"] else Decision(False, found)
 
@@ -236,6 +278,7 @@ class Session(ClusterConnection):
     async def _call(
         self,
         kind: Kind,
+        statement: Statement,
         make: Callable[[], Any],
         profile: str = PLAIN,
         paging_state: bytes | None = None,
@@ -253,7 +296,9 @@ class Session(ClusterConnection):
         left_s = max(RETRY_S_MIN, min(self._left_s(began_s, since_s), self._request_s - (now_s - began_s)))
         for tries_left in reversed(range(tries)):
             try:
-                answer = await self._once(make(), kind, profile, left_s, paging_state, was_sent=was_sent)
+                answer = await self._once(
+                    make(), kind, profile, left_s, paging_state, was_sent=was_sent, statement=statement
+                )
             except CqsError as error:
                 if was_sent and self._session is None:
                     raise OutcomeUnknown(f"{CLOSED} Whether the write took effect is not known.") from error
@@ -277,7 +322,9 @@ class Session(ClusterConnection):
     async def _probe(self) -> None:
         """Another partition each time: for some of them there may be a quorum."""
         values = ("probe", str(next(self._probes)))
-        await self._once(self._bound(statements.PROBE, values), Kind.READ, PLAIN, PROBE_S_MAX)
+        await self._once(
+            self._bound(statements.PROBE, values), Kind.READ, PLAIN, PROBE_S_MAX, statement=statements.PROBE
+        )
         self._silence.answered()
 
     async def _once(
@@ -288,29 +335,53 @@ class Session(ClusterConnection):
         timeout_s: float,
         paging_state: bytes | None = None,
         *,
+        statement: Statement,
         was_sent: bool = False,
+        host: Any = None,
     ) -> _Answer:
+        """One attempt. `statement`: the first of the query. `host`: the only one to ask."""
+        began_s = self._now_s()
         waiter: asyncio.Future[list[Any]] = self._loop.create_future()
         self._waiting.add(waiter)
         response: Any = None
         try:
             response = self._opened().execute_async(
-                query, timeout=timeout_s, execution_profile=profile, paging_state=paging_state
+                query, timeout=timeout_s, execution_profile=profile, paging_state=paging_state, host=host
             )
             response.add_callbacks(self._done, self._reactor.tell, (waiter,), None, (waiter,))
             if kind is Kind.DECIDE and self._detector is not None:
                 self._detector.guard(waiter, response, is_local=profile == DECIDE)
-            return _Answer(await waiter, response._paging_state)
+            rows = await waiter
+            if self._refusals:
+                self._refusals.record_success(response.coordinator_host.address, statement)
+            return _Answer(rows, response._paging_state)
         except CqsError:
             raise
         except Exception as error:
             if isinstance(error, NoHostAvailable):
                 self._reconnect_soon()
             was_sent = was_sent or (response is not None and len(response.attempted_hosts) > 1)
-            raise translate_error(error, kind, self._place, was_sent=was_sent) from error
+            other = None
+            if response is not None and is_refusal(error):
+                refuser = response.coordinator_host
+                self._refusals.record(refuser.address, statement, error)
+                other = self._find_other(query, refuser) if host is None else None
+            if other is None:
+                raise translate_error(error, kind, self._place, was_sent=was_sent) from error
         finally:
             self._waiting.discard(waiter)
             del waiter, response  # They hold the error, and it holds this frame: a reference cycle.
+        left_s = max(RETRY_S_MIN, began_s + timeout_s - self._now_s())
+        return await self._once(
+            query, kind, profile, left_s, paging_state, was_sent=was_sent, host=other, statement=statement
+        )
+
+    def _find_other(self, query: Any, refuser: Any) -> Any:
+        """The next coordinator for the query; None if there is none."""
+        if self._cluster is None:
+            return None
+        policy, pools = self._cluster.profile_manager.default.load_balancing_policy, self._pools()
+        return next((host for host in policy.make_query_plan(None, query) if host != refuser and pools.get(host)), None)
 
     def _done(self, rows: Any, waiter: asyncio.Future[list[Any]]) -> None:
         self._reactor.tell([] if rows is None else list(rows), waiter)

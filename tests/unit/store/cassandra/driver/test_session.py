@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -174,7 +175,7 @@ async def test_the_clock_of_a_node_that_has_lost_the_others_is_no_answer() -> No
     nodes = Nodes((9.0, NO_ANSWER))
     session = session_of(nodes)
     await outcome_of(session.write(WRITE))
-    nodes.outcomes = [(0.1, [("now",)]), (9.0, NO_ANSWER)]
+    nodes.outcomes = [(0.1, [(datetime(2030, 1, 1, tzinfo=UTC),)]), (9.0, NO_ANSWER)]
 
     await session.read(cql.READ_NOW, ())
 

@@ -1,0 +1,63 @@
+"""The statements that each host has refused, because of a guardrail or a missing permission.
+
+Waiting does not end such a refusal, and many callers only try again later. So the first one is reported, whoever sent
+the statement, and also if another host then accepted it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cassandra import InvalidRequest, Unauthorized
+
+from cqs.store.cassandra.driver.errors import describe_error
+from cqs.store.cassandra.statements import Statement
+
+QUIET_S = 15.0
+"""A guardrail may refuse a statement for some values only. So a refusal lasts this long even if others are accepted."""
+KEPT_S = 900.0
+"""For a statement that is not sent to the host again."""
+_TABLE = re.compile(r"\b(?:FROM|INTO|UPDATE) ([\w.]+)")
+_PERMISSIONS_UNREAD = "Unable to perform authorization"
+
+
+def is_refusal(error: object) -> bool:
+    """Whether a coordinator refused the request by its rules, and so before it had any effect."""
+    return isinstance(error, InvalidRequest | Unauthorized) and _PERMISSIONS_UNREAD not in str(error)
+
+
+@dataclass(slots=True)
+class _Refusal:
+    text: str
+    last_s: float
+    lasts_s: float = KEPT_S
+
+
+class Refusals:
+    """Hosts are given by address, and a batch by its first statement. Belongs to one event loop."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self._now_s = now_s
+        self._found: dict[tuple[str, Statement], _Refusal] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._found)
+
+    def record(self, address: str, statement: Statement, error: Exception) -> None:
+        """Keeps the first reason, since later ones may differ in their numbers."""
+        known = self._found.get((address, statement))
+        what = f"{statement.cql.split()[0]} on the table {_TABLE.findall(statement.cql)[0]}"
+        text = known.text if known else f"it refuses {what}: {describe_error(error)}"
+        self._found[address, statement] = _Refusal(text, self._now_s())
+
+    def record_success(self, address: str, statement: Statement) -> None:
+        if known := self._found.get((address, statement)):
+            known.lasts_s = QUIET_S
+
+    def describe(self) -> dict[str, str]:
+        """By host, its oldest refusal. Forgets those that are over."""
+        now_s = self._now_s()
+        self._found = {key: one for key, one in self._found.items() if now_s - one.last_s < one.lasts_s}
+        return {address: one.text for (address, _), one in reversed(self._found.items())}
