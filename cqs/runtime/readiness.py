@@ -3,7 +3,8 @@
     fatal      /ready answers 503               the data file vanished, Cassandra is unreachable, a duplicate node name
     degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
                and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written, a
-                                                Cassandra node that refuses the password, expired messages that are held
+                                                Cassandra node that refuses the password or a statement, expired
+                                                messages that are held, background work that keeps failing
 
 Each degradation is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
 """
@@ -22,6 +23,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health
+from cqs.util.failures import Failures
 
 CHECK_S = 2.0
 CLOCK_SKEW_MS_MAX = 2_000
@@ -59,6 +61,8 @@ class Readiness:
         self._journal = journal
         self._expiry = expiry
         self.fatal = ""
+        self.failures = Failures()
+        """Of the background work that is reported."""
         self.sources: dict[str, Callable[[], str]] = {}
         """By subject, further functions that return a trouble, or ""."""
         self._troubles: dict[str, Degradation] = {}
@@ -89,6 +93,7 @@ class Readiness:
         """Checks once. Whatever does not answer is a degradation, never an error."""
         found = [*await self._redis(), *find_clock_skew(self._membership)]
         found += [make_degradation(subject, text) for subject, read in self.sources.items() if (text := read())]
+        found += [Degradation(f"work: {work}", text) for work, text in self.failures.list_troubles().items()]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
         if self._expiry is not None:

@@ -2,20 +2,25 @@
 server can finish them. A failure is logged and not retried here: whoever needs the work starts it again.
 
 No error of background work ends a node, since the next node would meet it too. A loop over queues catches each queue's
-error, calls `report_failure` and goes on. `keep_running` catches the rest.
+error, calls `report_failure` and goes on. `keep_running` catches the rest. Work that keeps failing in any of these
+ways makes the node degraded (`cqs.util.failures`), under the name of the module that its task runs.
 """
 
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from contextvars import ContextVar
+from pathlib import PurePath
 
 import structlog
 
 from cqs.clock import Clock
-from cqs.errors import CqsError
+from cqs.errors import CacheUnavailable, CqsError
 from cqs.util.aio import with_timeout
+from cqs.util.failures import RETRY_S, Failures
 
 _log = structlog.get_logger("cqs.background")
 TASKS_MAX = 1_000
@@ -23,26 +28,53 @@ TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
 DRAIN_S_MAX = 5.0
 RESTART_S = 1.0
 Loop = Callable[[], Coroutine[object, object, None]]
+_running: ContextVar[tuple[Failures, str] | None] = ContextVar("background work", default=None)
+"""Where the current task's failures are recorded, and the kind of its work."""
 
 
-def report_failure(error: Exception, queue: str | int = "") -> str:
+def report_failure(error: Exception, queue: str | int = "", *, retry_s: float = RETRY_S) -> str:
     """Returns a reason that may be logged. An error that is no CqsError is logged here, with where it was raised but
-    without its text, which may hold a body. `queue` is a name or a storage id."""
-    if isinstance(error, CqsError):
-        return str(error)
-    _log.error("unexpected_error", queue=queue, exc_info=error)
-    return f"unexpected {type(error).__name__}"
+    without its text, which may hold a body. `queue` is a name or a storage id. `retry_s`: the work is tried again
+    within this time."""
+    if not isinstance(error, CqsError):
+        _log.error("unexpected_error", queue=queue, exc_info=error)
+    return _record(error, queue, retry_s)
 
 
-async def keep_running(clock: Clock, loop: Loop) -> None:
+def report_success(queue: str | int = "") -> None:
+    """Ends the trouble that `report_failure` began, which otherwise lasts for its `retry_s`. For a failure that ended
+    a task of `Background`, give the task's name."""
+    if running := _running.get():
+        failures, work = running
+        failures.clear(work, queue)
+
+
+def _record(error: Exception, subject: str | int, retry_s: float = RETRY_S) -> str:
+    """A plain CacheUnavailable does not count: that cache is reported by itself, or is another data centre's."""
+    reason = str(error) if isinstance(error, CqsError) else f"unexpected {type(error).__name__}"
+    if (running := _running.get()) and type(error) is not CacheUnavailable:
+        failures, work = running
+        failures.record(work, subject, reason, retry_s)
+    return reason
+
+
+def _follow(work: Coroutine[object, object, None], failures: Failures | None) -> Coroutine[object, object, None]:
+    """Returns the work. From now on, what the current task and its new children report counts for it."""
+    if failures is not None and inspect.iscoroutine(work):
+        _running.set((failures, PurePath(work.cr_code.co_filename).stem.replace("_", " ")))
+    return work
+
+
+async def keep_running(clock: Clock, loop: Loop, failures: Failures | None = None) -> None:
     """Runs the loop until it returns or is cancelled. After an error it starts again in RESTART_S."""
     task = asyncio.current_task()
     while task is not None and not task.cancelling():  # An error of a cancelled loop replaces the cancellation.
         try:
             # A task of its own, because a failing TaskGroup may leave its task marked as cancelling.
-            return await asyncio.create_task(loop())
+            return await asyncio.create_task(_follow(loop(), failures))
         except Exception as error:
             _log.critical("loop_died", exc_info=_find_first(error))
+            _record(_find_first(error), "")
         await clock.sleep(RESTART_S)
 
 
@@ -57,6 +89,7 @@ class Background:
         self._tasks: set[asyncio.Task[None]] = set()
         self._waiting: dict[str, Callable[[], Coroutine[object, object, None]]] = {}
         self._turns: set[str] = set()
+        self.failures = Failures()
 
     @property
     def is_busy(self) -> bool:
@@ -77,7 +110,7 @@ class Background:
             work.close()
             _log.warning("background_work_dropped", work=name)
             return False
-        task = self._keep(name, work)
+        task = self._keep(name, self._guard(name, work))
         await asyncio.wait((task,), timeout=wait_s)
         return task.done()
 
@@ -88,17 +121,23 @@ class Background:
             self._keep(name, self._turn(name, self._waiting.pop(name)()))
 
     def _keep(self, name: str, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
-        task = asyncio.create_task(_guarded(name, work), name=name)
+        task = asyncio.create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def _turn(self, name: str, work: Coroutine[object, object, None]) -> None:
         try:
-            await work
+            await self._guard(name, work)
         finally:
             self._turns.discard(name)
             self._next_turns()
+
+    async def _guard(self, name: str, work: Coroutine[object, object, None]) -> None:
+        try:
+            await _follow(work, self.failures)
+        except Exception as error:
+            _log.warning("background_work_failed", work=name, reason=report_failure(error, name))
 
     async def drain(self) -> None:
         """Waits for everything started so far, for DRAIN_S_MAX at most, so that a hanging store can't keep a server
@@ -106,10 +145,3 @@ class Background:
         self._waiting.clear()
         with suppress(TimeoutError):
             await with_timeout(DRAIN_S_MAX, asyncio.gather(*self._tasks))
-
-
-async def _guarded(name: str, work: Coroutine[object, object, None]) -> None:
-    try:
-        await work
-    except Exception as error:
-        _log.warning("background_work_failed", work=name, reason=report_failure(error))

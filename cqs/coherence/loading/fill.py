@@ -48,7 +48,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import Background, report_failure
+from cqs.util.tasks import Background, report_failure, report_success
 
 HEAD = 2_000
 """So many ready messages are loaded before a shard serves."""
@@ -86,7 +86,7 @@ class Filler:
         """Fills the queue's shard in the background, unless that is under way; the store serves receives meanwhile.
         Only a few fills run at a time: after a Redis server has lost hundreds of shards, parallel fills would be too
         slow to renew their holds, and all would start over repeatedly."""
-        self.background.start_in_turn(f"fill {queue.storage_id}", lambda: self.fill(queue))
+        self.background.start_in_turn(_name_task(queue), lambda: self.fill(queue))
 
     async def fill(self, queue: Queue, head: int = HEAD) -> None:
         """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
@@ -107,12 +107,13 @@ class Filler:
                 if (await self.cache.state(shard)).epoch == epoch:
                     await self.cache.drop(shard)
             raise
+        report_success(_name_task(queue))
 
     async def fill_now(self, queue: Queue, wait_s: float) -> None:
         """Fills the shard out of turn, and returns when it is ready, or after `wait_s`. Raises CacheUnavailable."""
         until_s, shard = self.clock.monotonic_s() + wait_s, shard_of(queue)
         if (await self.cache.state(shard)).residency is Residency.ABSENT:
-            await self.background.wait_for(f"fill {queue.storage_id}", self.fill(queue), wait_s)
+            await self.background.wait_for(_name_task(queue), self.fill(queue), wait_s)
         while (
             await self.cache.state(shard)
         ).residency is Residency.INITIALIZING and self.clock.monotonic_s() < until_s:
@@ -229,7 +230,8 @@ class Filler:
                 return
             try:
                 await self.fill(queue)
-            except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
+            except (CacheUnavailable, StoreUnavailable, OutcomeUnknown) as error:
+                report_failure(error, _name_task(queue))
                 failures += 1
                 if failures == FAILURES_MAX:
                     raise
@@ -260,3 +262,7 @@ class Filler:
         has_rate = pool.tenant_rate or any(limits.rate for limits in pool.tenants.values())
         if has_rate and (left_s := self._rates_due_s - self.clock.monotonic_s()) > 0:
             await self.clock.sleep(left_s)
+
+
+def _name_task(queue: Queue) -> str:
+    return f"fill {queue.storage_id}"

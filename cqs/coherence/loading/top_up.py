@@ -33,7 +33,7 @@ from cqs.ids import Addresses
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
-from cqs.util.tasks import TURNS_WAITING_MAX, Background
+from cqs.util.tasks import TURNS_WAITING_MAX, Background, report_success
 
 STEP, STEPS_MAX = 20_000, 6
 """The messages of one top-up, and how many top-ups follow each other before other work has its turn."""
@@ -69,7 +69,7 @@ class TopUps:
     def start(self, queue: Queue) -> None:
         """Runs `run` in the background, unless that is under way or keeps failing."""
         if self._failures.get(queue.storage_id, 0) < FAILURES_MAX:
-            self.background.start_in_turn(f"top up {queue.storage_id}", lambda: self.run(queue))
+            self.background.start_in_turn(_name_task(queue), lambda: self.run(queue))
 
     async def wait(self, queue: Queue) -> bool:
         """For a take that found nothing in a partial shard: whether more is on its way, and then after a short pause.
@@ -96,6 +96,7 @@ class TopUps:
                 break
             if not await self._top_up(self.registry.of_storage(queue.storage_id) or queue, window):
                 return
+            report_success(_name_task(queue))
         if window is not None and self._is_count_due(window.overflow):
             self.background.start_in_turn(f"count {queue.storage_id}", lambda: self.count(queue))
 
@@ -188,3 +189,7 @@ def _has_deliverable(queue: Queue, window: Window) -> bool:
     """Whether a take would surely find a message now."""
     cached = window.cached
     return cached.ready > 0 and not cached.groups_in_flight and not is_blocked(queue, window)
+
+
+def _name_task(queue: Queue) -> str:
+    return f"top up {queue.storage_id}"

@@ -37,7 +37,7 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import report_failure
+from cqs.util.tasks import report_failure, report_success
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """Between two steps; grows while a reachable cache refuses them because it is full."""
@@ -80,12 +80,13 @@ class Repair:
             try:
                 residency = (await self.cache.state(shard)).residency
             except Exception as error:
-                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, shard.storage_id))
                 continue
             try:
                 await self._repair(queue, shard, sequence, residency)
+                report_success(shard.storage_id)
             except Exception as error:
-                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, shard.storage_id))
                 is_refused = True
                 is_full = self.cluster.locate(shard) in self.cluster.low_on_memory()
                 if shard.is_fifo and is_full and isinstance(error, CacheUnavailable):
