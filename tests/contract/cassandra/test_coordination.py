@@ -71,6 +71,19 @@ class TestCassandraCoordination(CoordinationContract, OnCassandra):
         assert [call.args[1] for call in requests.call_args_list] == [Kind.READ]
         assert await here.lead(name, "follower", LONG_MS)
 
+    async def test_a_leader_renews_without_a_read_and_is_refused_once_another_leads(
+        self, here: CassandraCoordination, there: CassandraCoordination, store: CassandraStore, name: str
+    ) -> None:
+        assert await here.lead(name, "a", LONG_MS) and await here.lead(name, "a", LONG_MS)
+
+        with patch.object(store.session, "_once", wraps=store.session._once) as requests:
+            assert await here.lead(name, "a", LONG_MS)
+        await there.resign(name, "a")
+
+        assert [call.args[1] for call in requests.call_args_list] == [Kind.DECIDE]
+        assert await there.lead(name, "b", LONG_MS)
+        assert not await here.lead(name, "a", LONG_MS)
+
     async def test_a_leader_renews_while_too_many_requests_wait(
         self, here: CassandraCoordination, store: CassandraStore, name: str
     ) -> None:

@@ -3,6 +3,8 @@ write or removal got no response."""
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cqs.cache.interface import Residency
@@ -17,7 +19,7 @@ from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import Bench
+from tests.engine import Bench, sleeping
 
 SECOND_MS = 1_000
 
@@ -345,3 +347,32 @@ async def test_a_mark_whose_removal_failed_is_removed_at_a_later_beat(monkeypatc
 
     assert await coordination.dirty_marks() == []
     assert await b.bodies(queue) == ["one"]
+
+
+async def test_an_idle_node_reads_the_marks_twice_a_second_and_a_busy_one_more_often() -> None:
+    town, a, _, queue = await two_nodes("orders.fifo")
+    marks, coordination = a.engine.coherence.marks, a.engine.cluster.coordination
+    town.clock.advance_ms(round(dirty_marks.IDLE_AFTER_S * SECOND_MS))
+    read, reads_ms, now_ms = coordination.dirty_marks, [], 0
+
+    async def note_read() -> list[DirtyMark]:
+        reads_ms.append(now_ms)
+        return await read()
+
+    async def pause(ms: int) -> None:
+        nonlocal now_ms
+        for _ in range(ms):
+            now_ms += 1
+            town.clock.advance_ms(1)
+            if now_ms % SECOND_MS == 0:
+                await heartbeat.step(a.engine)
+            if now_ms == 2_599:
+                assert not marks.is_suspect(shard_of(queue))
+            if now_ms == 3_500:
+                raise asyncio.CancelledError
+
+    coordination.dirty_marks = note_read  # type: ignore[method-assign]
+    with pytest.raises(asyncio.CancelledError):
+        await sleeping(a.engine, pause, marks.run())
+
+    assert reads_ms == [0, 600, 1_000, 1_600, 2_000, 2_600, 2_850, 3_000, 3_100, 3_350]
