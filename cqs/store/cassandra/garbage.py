@@ -19,9 +19,11 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.queue import GENERATION_BITS
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.deep_scan import to_progress_key
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Write, whole
+from cqs.store.cassandra.tombstones import SAMPLE_ROW
 from cqs.util.tasks import report_failure
 
 LATE_MS = 10_000
@@ -83,12 +85,13 @@ class GarbageCollector:
     async def _delete(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
         stamp = (since_ms if self.has_remote_senders else self._clock.now_ms() + LATE_MS) * 1_000
         try:
-            for row in range(self._rows):
+            for row in (*range(self._rows), SAMPLE_ROW):
                 await self._messages.drop(storage_id, row, stamp)
             if is_queue_gone:
                 await self._forget_queue(storage_id >> GENERATION_BITS)
             await self._session.write([Write(cql.DROP_LATE, (storage_id,))])
             await self._session.write([Write(cql.DROP_MARKS, (self._session.datacenter, storage_id))])
+            await self._session.write([Write(cql.DROP_MARKS, to_progress_key(self._session, storage_id))])
             await self._session.write([Write(cql.FORGET_GARBAGE, (storage_id,))])
         except Exception as error:
             _log.warning("garbage_not_deleted", queue=storage_id, reason=report_failure(error, storage_id))

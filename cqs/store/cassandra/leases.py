@@ -50,8 +50,6 @@ LOOK_BACK_MINUTES = 3
 PRUNE_EVERY = 16
 RANGE_ROWS_MIN = 16
 RANGES_AT_ONCE = 16
-FIND_AT_ONCE = 25
-"""The usual guardrail on the values of an IN."""
 READS_AT_ONCE = 500
 """Leases of 12 hours are spread over 720 minutes."""
 MINUTES_NOTED_MAX = 50_000
@@ -191,7 +189,7 @@ class Leases:
         """The newest lease of each, in order."""
         newest: Newest = {}
         storage_id = queue.storage_id
-        chunks = [addresses[start : start + FIND_AT_ONCE] for start in range(0, len(addresses), FIND_AT_ONCE)]
+        chunks = cql.split_keys(addresses)
         minutes = await self._minutes(queue)
         leases = [
             partial(
@@ -202,7 +200,7 @@ class Leases:
             for minute in minutes
             for chunk in chunks
         ]
-        asked = [(row, some) for chunk in chunks for row, some in by_row(chunk).items()]
+        asked = [(row, part) for row, some in by_row(addresses).items() for part in cql.split_keys(some)]
         receives = [
             partial(
                 self._session.read, cql.FIND_RECEIVES, (storage_id, row, [split_address(address) for address in some])

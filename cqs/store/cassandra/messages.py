@@ -35,8 +35,8 @@ from cqs.store.interface import LATE_MS_MAX, Stored
 
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
-READ_PLACES_MAX = 25
-"""The usual guardrail on the values of an IN."""
+DELETE_AGE_MS_MAX = 60_000
+"""Of a delete's timestamp: a ring may refuse old ones, and any after the insert's has the same effect."""
 _log = structlog.get_logger("cqs.store")
 
 
@@ -75,11 +75,12 @@ class Messages:
 
     async def delete(self, storage_id: int, addresses: Sequence[int], *, is_unsaid: bool = False) -> None:
         """Durable when it returns. `is_unsaid`: as if they had never been stored, even if they arrive later."""
+        stamp_min = (self._clock.now_ms() - DELETE_AGE_MS_MAX) * 1_000
         writes: dict[int, list[Write]] = {}
         for row, some in by_row(addresses).items():
             lane = writes[row] = []
             for address in some:
-                values = (write_timestamp(address) + 1, storage_id, row, *split_address(address))
+                values = (max(write_timestamp(address) + 1, stamp_min), storage_id, row, *split_address(address))
                 lane.append(Write(cql.DELETE_MESSAGE, values))
                 if is_unsaid:
                     lane.append(Write(cql.DELETE_CONFIRMATION, values))
@@ -111,23 +112,19 @@ class Messages:
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
     async def existing(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        return set(await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX))
+        return set(await self._at(cql.FIND_STORED, storage_id, addresses))
 
     async def confirmed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
         """Which of them have been stored, even if they have been deleted since."""
-        return set(await self._at(cql.FIND_CONFIRMATIONS, storage_id, addresses, READ_PLACES_MAX))
+        return set(await self._at(cql.FIND_CONFIRMATIONS, storage_id, addresses))
 
     async def describe(self, storage_id: int, addresses: Sequence[int]) -> list[Stored]:
         """Those that exist, in the requested order, without contents and leases."""
-        found = await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX)
+        found = await self._at(cql.FIND_STORED, storage_id, addresses)
         return [to_stored(address, found[address]) for address in addresses if address in found]
 
-    async def _at(
-        self, statement: Statement, storage_id: int, addresses: Sequence[int], at_once: int
-    ) -> dict[int, Row]:
-        asked: list[tuple[int, list[int]]] = []
-        for row, some in by_row(set(addresses)).items():
-            asked += [(row, some[start : start + at_once]) for start in range(0, len(some), at_once)]
+    async def _at(self, statement: Statement, storage_id: int, addresses: Sequence[int]) -> dict[int, Row]:
+        asked = [(row, part) for row, some in by_row(set(addresses)).items() for part in cql.split_keys(some)]
         answers = await asyncio.gather(
             *[
                 self._session.read(statement, (storage_id, row, [split_address(address) for address in some]))

@@ -1,7 +1,7 @@
 """Reads a range of a row in order, past any tombstones.
 
-A read that meets too many tombstones fails, and so may one that takes too long. That means neither "empty" nor
-"broken":
+Each read ends where tombstones.py advises. One that meets too many tombstones all the same fails, and so may one that
+takes too long. That means neither "empty" nor "broken":
 
     from ├──────────────────────── everything ────────────────────────────┤   fails
          ├──── an eighth ────┤                                                works: continue from its end
@@ -9,6 +9,8 @@ A read that meets too many tombstones fails, and so may one that takes too long.
 """
 
 from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
 
 from cqs.clock import Clock
 from cqs.store.cassandra.addresses import END_AT, INCARNATION_MASK, Place, at_of_ms
@@ -27,7 +29,8 @@ _AHEAD_MS = 3_600_000
 
 class RangeRead:
     """One walk along one row. The statement's values are queue_id, row, the place after which to start, the `at` to
-    stop before, and a limit; its first two columns are the place."""
+    stop before, and a limit; its first two columns are the place. `find_end(at)` tells how far a read from
+    there may go."""
 
     def __init__(
         self,
@@ -39,6 +42,7 @@ class RangeRead:
         *,
         start_at: int,
         end_at: int = END_AT,
+        find_end: Callable[[int], Awaitable[int]] | None = None,
         profile: str = PLAIN,
     ) -> None:
         self.narrowings = 0
@@ -49,16 +53,23 @@ class RangeRead:
         self._after: Place = (start_at - 1, INCARNATION_MASK)
         self._span = 0
         """How much to ask for at a time; 0 = everything."""
-        self.is_over = False
+        self._find_end = find_end
+        self.is_over = start_at >= end_at
+
+    @property
+    def read_to(self) -> int:
+        """Everything below this `at` has been returned."""
+        return self._end_at if self.is_over else self._after[0]
 
     async def next(self, limit: int) -> list[Row]:
         """Up to `limit` rows, in order; fewer does not mean that there are no more: see `is_over`. Raises
         StoreUnavailable when not even the narrowest range can be read."""
         start_at = self._after[0]
+        end_at = min(self._end_at, await self._find_end(start_at + 1)) if self._find_end else self._end_at
         timeouts = 0
         for _ in range(NARROWINGS_MAX):
-            before_at = self._end_at
-            if self._span and start_at + self._span < self._top:
+            before_at = end_at
+            if self._span and start_at + self._span < min(self._top, end_at):
                 before_at = start_at + self._span
             try:
                 rows = await self._session.read(
@@ -86,4 +97,4 @@ class RangeRead:
             self.is_over = True
         else:
             self._after = (before_at - 1, INCARNATION_MASK)
-            self._span *= 2
+            self._span = min(2 * self._span, END_AT)

@@ -13,25 +13,29 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from operator import attrgetter
 
 from cqs import ids
 from cqs.clock import Clock
+from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import by_row, join_address
+from cqs.store.cassandra.addresses import END_AT, by_row, join_address
+from cqs.store.cassandra.deep_scan import FEW, DeepScans, Plan, Range, merge_ranges
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages, to_stored
 from cqs.store.cassandra.range_read import RangeRead
+from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
 
-OCCUPIED_AT_ONCE = 20
-"""Rows per query: the usual guardrail on the partition keys of a SELECT."""
 SCAN_AT_ONCE = 8
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
@@ -66,6 +70,8 @@ class Scanner:
     session: Session
     messages: Messages
     marks: LowWaterMarks
+    tombstones: Tombstones
+    deep: DeepScans
     clock: Clock
     rows: int
     profile: str = PLAIN
@@ -82,76 +88,124 @@ class Scanner:
     async def list_occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         """Those of the rows that may hold messages; in the worst case all."""
         await self.marks.load(queue)
-        parts = [rows[first : first + OCCUPIED_AT_ONCE] for first in range(0, len(rows), OCCUPIED_AT_ONCE)]
-        found = await asyncio.gather(*(self._find_beginnings(queue, part, 0) for part in parts))
-        return sorted(row for part in found for row in part)
+        return sorted(await self._find_beginnings(queue, rows, 0)) if rows else []
 
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
         """Pages of at most SCAN_PAGE messages, none of them empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
-        async for page in _merge(list((await self._open_rows(queue, start, end)).values()), end):
+        async for page in _merge(await self._open_rows(queue, start, end), end):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
-        """As `scan`, from where low_water.py has a deep scan start."""
-        deep = await self.marks.deep_start(queue)
-        cursors = await self._open_rows(queue, ids.pack(deep.at, 0))
-        for row, at in deep.rows.items():
-            cursors[row] = _RowCursor(self._read_row(queue, row, ids.pack(at, 0)), ids.pack(at, 0))
-        firsts: dict[int, int] = {}
-        async for page in _merge(list(cursors.values()), end):
-            for one in page:
-                firsts.setdefault(ids.row_of(one.address), ids.key_of(one.address))
+        """As `scan`, in the ranges that deep_scan.py chooses."""
+        plan, end_at = await self.deep.plan(queue), ids.key_of(end - 1) + 1
+        cursors = [
+            _RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0))
+            for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items()
+            if (merged := merge_ranges(ranges, end_at))
+        ]
+        found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
+        async for page in _merge(cursors, end):
+            for one in page:  # Messages with few tombstones between them share a range.
+                row, at = ids.row_of(one.address), ids.key_of(one.address)
+                if at >= near[row] and found[row]:
+                    near[row] = await self.tombstones.find_end(queue.storage_id, found[row][-1][1], FEW)
+                start_at = found[row].pop()[0] if at < near[row] else at
+                found[row].append((start_at, at + 1))
             yield page
-        unread = dict.fromkeys(range(self.rows), ids.key_of(end)) if end < ids.END else {}
-        self.marks.learn_deep(queue, deep, unread | firsts)
+        with suppress(StoreUnavailable, OutcomeUnknown):  # The next leader would only read more.
+            await self.deep.finish(queue, plan, ids.key_of(end), dict(found))
+
+    async def _narrow_plan(self, queue: Queue, plan: Plan, end_at: int) -> dict[int, list[Range]]:
+        """By row, the ranges of the plan that may hold messages, and in a busy queue those of the late arrivals."""
+        ranges = {row: list(plan.rows.get(row, ())) for row in range(self.rows)}
+        for address in await self.marks.list_late(queue) if plan.is_busy else ():
+            ranges.setdefault(ids.row_of(address), []).append((ids.key_of(address), ids.key_of(address) + 1))
+        for start_at, stop_at in merge_ranges(plan.ranges, end_at):
+            low = start_at
+            while low < stop_at:
+                high = min(stop_at, await self.tombstones.find_end(queue.storage_id, low))
+                for row, at in (await self._find_firsts(queue, range(self.rows), low, high)).items():
+                    ranges[row].append((at, high))
+                low = high
+        return ranges
+
+    async def _read_ranges(
+        self, queue: Queue, row: int, ranges: list[Range]
+    ) -> AsyncIterator[tuple[list[Stored], int]]:
+        for low, high in ranges:
+            end = ids.pack(high, 0)
+            async for page, read_to in self._read_row(queue, row, max(1, ids.pack(low, 0)), end=end):
+                yield page, min(read_to, end) if high < ranges[-1][1] else read_to
 
     async def find_oldest(self, queue: Queue, start: int) -> int:
         """The lowest address in any shard, from `start` on or among the late arrivals; ids.END = there is none. It does
-        not go by the marks, which pass over expired messages. Nor does it read the rows while a message is at `start`,
-        since the tombstones behind that grow for as long as it stays."""
+        not go by the marks, which pass over expired messages, but by what deep scans have found. Nor does it read the
+        rows while a message is at `start`, since the tombstones behind that grow for as long as it stays."""
         shards, oldest = queue.list_shards(), ids.END
         for shard in shards:
-            late = {one for one in await self.marks.list_late(shard) if one < start}
+            late = set(await self.marks.list_late(shard))
             stored = await self.messages.existing(shard.storage_id, [*late, start])
             for row, gone in by_row(late - stored).items():
                 self.marks.miss_late(shard, row, gone)
             oldest = min([oldest, *stored])
-        if oldest < ids.END:
+        if oldest <= start:
             return oldest
         start = max(start, ids.first_at(queue.created_ms - TRAIL_MS), 1)
         for shard in shards:
-            for cursor in sorted((await self._open_rows(shard, start)).values(), key=attrgetter("read_to")):
-                while cursor.read_to < oldest and not cursor.unused:
-                    await cursor.advance()
-                oldest = min([oldest, *map(_ADDRESS, cursor.unused)])
+            oldest = await self._find_first(shard, start, oldest)
         return oldest
 
-    async def _open_rows(self, queue: Queue, start: int, end: int = ids.END) -> dict[int, _RowCursor]:
-        rows = range(self.rows)
-        parts = [rows[first : first + OCCUPIED_AT_ONCE] for first in rows[::OCCUPIED_AT_ONCE]]
-        found = await asyncio.gather(*(self._find_beginnings(queue, part, start) for part in parts))
-        return {
-            row: _RowCursor(self._read_row(queue, row, start, end=end), at)
-            for part in found
-            for row, at in part.items()
-        }
+    async def _find_first(self, queue: Queue, start: int, end: int) -> int:
+        """The lowest address from `start` on, or `end` if that is lower."""
+        find_end, low = partial(self.tombstones.find_end, queue.storage_id), ids.key_of(start)
+        floors = await self.deep.find_floors(queue) if await find_end(low) < END_AT else {}
+        low = max(low, min(floors.values(), default=0))
+        while ids.pack(low, 0) < end:
+            high = await find_end(low)
+            rows = [row for row in range(self.rows) if floors.get(row, 0) < high]
+            firsts = await self._find_firsts(queue, rows, low, high)
+            for row in sorted(firsts, key=firsts.__getitem__):
+                first = max(start, ids.pack(firsts[row], 0))
+                cursor = _RowCursor(self._read_row(queue, row, first, 1, ids.pack(high, 0)), first)
+                while cursor.read_to < end and not cursor.unused:
+                    await cursor.advance()
+                end = min([end, *map(_ADDRESS, cursor.unused)])
+            low = high
+        return end
+
+    async def _open_rows(self, queue: Queue, start: int, end: int) -> list[_RowCursor]:
+        found = await self._find_beginnings(queue, range(self.rows), start)
+        return [_RowCursor(self._read_row(queue, row, start, end=end), first) for row, first in found.items()]
 
     async def _find_beginnings(self, queue: Queue, rows: Sequence[int], start: int) -> dict[int, int]:
-        """For each row that may hold messages, an address that none of them is below."""
-        start_at = ids.key_of(start) if start else min(self.marks.floor(queue, row) for row in rows)
-        try:
-            found = await self.session.read(cql.OCCUPIED_ROWS, (queue.storage_id, list(rows), start_at), self.profile)
-        except TooMuchToRead:
-            return dict.fromkeys(rows, start)
+        """For each row that may hold messages, an address that none of them is below. With more tombstones than one
+        read may pass, that is all rows: reading them one by one moves their marks."""
+        firsts = {row: ids.key_of(start) if start else self.marks.floor(queue, row) for row in rows}
+        start_at = min(firsts.values())
+        if await self.tombstones.find_end(queue.storage_id, start_at) == END_AT:
+            firsts = await self._find_firsts(queue, rows, start_at, END_AT)
         late = {} if start else {row: 0 for row in rows if self.marks.late(queue, row)}
-        return {row: ids.pack(at, 0) for row, at, _ in found} | late
+        return {row: ids.pack(at, 0) for row, at in firsts.items()} | late
+
+    async def _find_firsts(self, queue: Queue, rows: Sequence[int], start_at: int, end_at: int) -> dict[int, int]:
+        """For each row that may hold messages in the range, an `at` that none of those is below."""
+
+        async def find(part: Sequence[int]) -> dict[int, int]:
+            values = (queue.storage_id, list(part), start_at, end_at)
+            try:
+                return {row: at for row, at, _ in await self.session.read(cql.OCCUPIED_ROWS, values, self.profile)}
+            except TooMuchToRead:
+                return dict.fromkeys(part, start_at)
+
+        found = await asyncio.gather(*map(find, cql.split_keys(rows, cql.PARTITION_KEYS_MAX)))
+        return {row: at for part in found for row, at in part.items()}
 
     async def _read_row(
         self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX, end: int = ids.END
     ) -> AsyncIterator[tuple[list[Stored], int]]:
-        """Pages, each with the address below which the row has been read; only the last one may be empty. A read from
+        """Pages, each with the address below which the row has been read; any may be empty. A read from
         the mark goes on beyond `end`, since it moves the mark to the first message that it finds."""
         start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
         end_at = ids.key_of((end if start else ids.END) - 1) + 1
@@ -163,22 +217,24 @@ class Scanner:
             row,
             start_at=start_at,
             end_at=end_at,
+            find_end=partial(self.tombstones.find_end, queue.storage_id),
             profile=self.profile,
         )
         is_at_mark, limit_at, size = not start, self.marks.limit(), ROW_PAGE_MIN
         if is_at_mark and (late := await self._read_late(queue, row)):
             yield late, late[-1].address + 1
+        if walk.is_over:
+            yield [], ids.END
         while not walk.is_over:
             began_s = self.clock.monotonic_s()
             found = await walk.next(size := min(size, page_max))
             size = 2 * size if self.clock.monotonic_s() - began_s < QUICK_S else ROW_PAGE_MIN
-            if is_at_mark and (found or walk.is_over):
-                self.marks.learn(queue, row, found[0][0] if found else None, limit_at)
-                is_at_mark = False
+            if is_at_mark:
+                self.marks.learn(queue, row, found[0][0] if found else walk.read_to, limit_at)
+                is_at_mark = not found
             page = [to_stored(at, one) for one in found if (at := join_address(row, one[0], one[1])) >= start]
             del found  # A scan suspends a hundred of these.
-            if page or walk.is_over:
-                yield page, ids.END if walk.is_over else page[-1].address + 1
+            yield page, ids.END if walk.is_over else page[-1].address + 1 if page else ids.pack(walk.read_to, 0)
 
     async def _read_late(self, queue: Queue, row: int) -> list[Stored]:
         late = self.marks.late(queue, row)

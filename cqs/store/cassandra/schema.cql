@@ -109,6 +109,7 @@ CREATE TABLE IF NOT EXISTS lease_minutes (
 -- Receives that ended without a delete: written when a lease has expired and its message still exists (or when it is
 -- given back early), kept as long as the message. So receive counts outlive caches, at no cost for messages that are
 -- received once and deleted. Partitions and order are those of messages, and a scan reads both in parallel.
+-- Row -1 holds a sample of the queue's deleted messages (cqs/store/cassandra/tombstones.py).
 CREATE TABLE IF NOT EXISTS receives (
     queue_id bigint,
     row smallint,
@@ -125,6 +126,7 @@ CREATE TABLE IF NOT EXISTS receives (
 
 -- Low-water marks: below mark_at the row holds no message, except those in late_arrivals. Saved now and then; a mark
 -- that is too low is slow, never wrong. Per data centre, since each knows only what has been replicated to it.
+-- With 'sweep in <data centre>' in its place: how far the sweep has got (cqs/store/cassandra/deep_scan.py).
 CREATE TABLE IF NOT EXISTS low_water_marks (
     datacenter text,
     queue_id bigint,

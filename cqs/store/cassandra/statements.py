@@ -83,7 +83,8 @@ FIRST_MESSAGE = _read(
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
 )
 OCCUPIED_ROWS = _read(
-    "SELECT row, at, sequence FROM messages WHERE queue_id = ? AND row IN ? AND at >= ? PER PARTITION LIMIT 1"
+    "SELECT row, at, sequence FROM messages"
+    " WHERE queue_id = ? AND row IN ? AND at >= ? AND at < ? PER PARTITION LIMIT 1"
 )
 DROP_MESSAGES = _write("DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
@@ -151,11 +152,21 @@ FIND_RECEIVES = _read(
 )
 DROP_RECEIVES = _write("DELETE FROM receives USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
+SAVE_SAMPLE = _write(
+    "UPDATE receives USING TTL ? SET receive_count = 0"
+    " WHERE queue_id = ? AND row = -1 AND at = ? AND incarnation = ? AND number = 0"
+)
+READ_SAMPLES = _read("SELECT at FROM receives WHERE queue_id = ? AND row = -1 AND at > ? LIMIT ?")
+READ_GRACES = _read(
+    "SELECT gc_grace_seconds FROM system_schema.tables"
+    " WHERE keyspace_name = ? AND table_name IN ('messages', 'receives')"
+)
+
 SAVE_MARK = _write("INSERT INTO low_water_marks (datacenter, queue_id, row, mark_at) VALUES (?, ?, ?, ?) USING TTL ?")
 READ_MARKS = _read("SELECT row, mark_at FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
 DROP_MARKS = _write("DELETE FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
-INSERT_LATE = _write("INSERT INTO late_arrivals (queue_id, row, at, incarnation) VALUES (?, ?, ?, ?)")
-DELETE_LATE = _write("DELETE FROM late_arrivals WHERE queue_id = ? AND row = ? AND at = ? AND incarnation = ?")
+INSERT_LATE = _write("INSERT INTO late_arrivals (queue_id, row, at, incarnation) VALUES (?, ?, ?, ?) USING TIMESTAMP ?")
+DELETE_LATE = _write("DELETE FROM late_arrivals USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at > ? AND at < ?")
 READ_LATE = _read("SELECT row, at, incarnation FROM late_arrivals WHERE queue_id = ?")
 DROP_LATE = _write("DELETE FROM late_arrivals WHERE queue_id = ?")
 

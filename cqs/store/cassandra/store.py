@@ -22,6 +22,7 @@ from cqs.store.cassandra.catalog import Catalog, MoveTasks
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.dedup.in_doubt import InDoubtResolver
 from cqs.store.cassandra.dedup.window import Claims
+from cqs.store.cassandra.deep_scan import DeepScans
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.garbage import GarbageCollector
 from cqs.store.cassandra.lease_buffers import LeaseBuffers
@@ -31,6 +32,7 @@ from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.scan import Scanner
+from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.topics import Topics
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.group_commit import CLOSED
@@ -51,10 +53,12 @@ class CassandraStore:
         self.session = Session(options)
         self.partitions = WriteBatcher(self.session.write, large_budget=self.session.large_budget)
         time = EarlierClock(self.session, clock)
-        self.marks = LowWaterMarks(self.session, clock, time)
+        tombstones = Tombstones(self.session, clock, options)
+        self.marks = LowWaterMarks(self.session, clock, time, tombstones)
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
         self.damage = self.messages.damage
-        self.scanner = Scanner(self.session, self.messages, self.marks, clock, options.rows)
+        deep = DeepScans(self.session, time, tombstones, options.rows)
+        self.scanner = Scanner(self.session, self.messages, self.marks, tombstones, deep, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
         self._soon = LeaseBuffers(self._write_leases)
@@ -206,7 +210,7 @@ class CassandraStore:
 
     def deep_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
         """Like `scan` without leases, for sweeps: when repeated, it also finds what marks hide, such as messages that
-        another data centre replicated late; the later they came, the longer that takes (low_water.py)."""
+        another data centre replicated late; the later they came, the longer that takes (deep_scan.py)."""
         self._check_open()
         return self.scanner.scan_deep(queue, end)
 

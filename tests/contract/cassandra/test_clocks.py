@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import pytest
@@ -15,18 +15,15 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms
-from cqs.store.cassandra.clock import EarlierClock, store_ms
+from cqs.store.cassandra.clock import store_ms
 from cqs.store.cassandra.driver.connect import PLAIN
-from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
-from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.scan import Scanner
+from cqs.store.cassandra.low_water import TRAIL_MS
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.write_batcher import WAIT_S_MAX, WriteBatcher
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
 from tests.contract.cassandra.test_parts import Writer, turns, write
-from tests.contract.cassandra.test_scan import Cassandra
+from tests.contract.cassandra.test_scan import Cassandra, make_scanner
 from tests.contract.store.home import Maker, described, held, lease_of
 from tests.needs import needs
 
@@ -104,12 +101,11 @@ class Slow(Cassandra):
 async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile() -> None:
     clock = ManualClock()
     began_ms = clock.now_ms()
-    session = cast(Session, Slow(clock))
-    marks = LowWaterMarks(session, clock, EarlierClock(session, clock))
-    messages = Messages(session, WriteBatcher(session.write), marks, clock)
+    scanner = make_scanner(Slow(clock), clock)
+    marks = scanner.marks
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=began_ms - HOUR_MS, modified_ms=1)
 
-    assert await Scanner(session, messages, marks, clock, 1).read_head(queue, 0, 10, 0) == []
+    assert await scanner.read_head(queue, 0, 10, 0) == []
     await marks.rest()
 
     assert marks.floor(queue, 0) == at_of_ms(began_ms - TRAIL_MS)

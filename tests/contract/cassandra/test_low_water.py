@@ -12,8 +12,10 @@ from cqs.message import Message
 from cqs.queue import Queue, Redrive
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.addresses import at_of_ms
+from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.driver.errors import TooMuchToRead
-from cqs.store.cassandra.low_water import FULL_MINUTES, LATE_KEPT_MS, MINUTE_MS, RELOAD_MS, TRAIL_MS
+from cqs.store.cassandra.low_water import ADVANCE_AFTER, LATE_KEPT_MS, RELOAD_MS, TRAIL_MS
+from cqs.store.cassandra.tombstones import choose_sample
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved
@@ -144,7 +146,9 @@ class TestMarks(OnCassandra):
     async def test_many_deletes_move_the_mark_without_anybody_reading(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
     ) -> None:
-        messages = make.messages(500)
+        messages = [make.message()]
+        while not choose_sample([messages[-1].address], ADVANCE_AFTER):
+            messages.append(make.message())
         await store.append(queue, messages)
         clock.advance_ms(HOUR_MS)
         before = store.marks.floor(queue, 0)

@@ -94,7 +94,7 @@ def test_every_statement_names_tables_of_the_schema() -> None:
             for place, word in zip(one.cql.split(), one.cql.split()[1:], strict=False)
             if place in ("FROM", "INTO", "UPDATE")}  # fmt: skip
 
-    assert used <= tables | {"system.local"}
+    assert used <= tables | {"system.local", "system_schema.tables"}
     assert "messages" in used
 
 

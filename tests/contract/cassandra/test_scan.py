@@ -17,15 +17,18 @@ from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms, join_address
 from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS, DeepScans
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.low_water import FULL_MINUTES, MINUTE_MS, LowWaterMarks
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
+from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.range_read import RangeRead
-from cqs.store.cassandra.scan import OCCUPIED_AT_ONCE, Scanner
+from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
 
@@ -51,11 +54,11 @@ class Cassandra:
         if statement is cql.READ_NOW:
             return [(self.now,)]
         if statement is cql.OCCUPIED_ROWS:
-            _, rows, start_at = values
+            _, rows, start_at, end_at = values
             self.started_at = start_at
             if self.unreadable.intersection(rows):
                 raise TooMuchToRead("tombstones")
-            found = {row: [at for at in self.messages.get(row, ()) if at >= start_at] for row in rows}
+            found = {row: [at for at in self.messages.get(row, ()) if start_at <= at < end_at] for row in rows}
             return [(row, ats[0], None) for row, ats in found.items() if ats]
         if statement is cql.SCAN_MESSAGES:
             _, row, at, _, before, limit = values
@@ -73,20 +76,24 @@ class Cassandra:
         self.asked.update(write.statement for write in writes)
 
 
+def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
+    session = cast(Session, cassandra)
+    time, tombstones = EarlierClock(session, clock), Tombstones(session, clock, Options())
+    marks = LowWaterMarks(session, clock, time, tombstones)
+    messages = Messages(session, WriteBatcher(session.write), marks, clock)
+    return Scanner(session, messages, marks, tombstones, DeepScans(session, time, tombstones, ROWS), clock, ROWS)
+
+
 def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Callable[[], Awaitable[list[int]]]:
     """One node's scans of a queue; each returns the addresses that it finds."""
-    session = cast(Session, cassandra)
-    time = EarlierClock(session, clock)
-    marks = LowWaterMarks(session, clock, time)
-    partitions = WriteBatcher(session.write)
-    messages, leases = Messages(session, partitions, marks, clock), Leases(session, partitions, clock, time)
+    rows = make_scanner(cassandra, clock)
+    leases = Leases(rows.session, WriteBatcher(rows.session.write), clock, rows.deep.time)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
 
     async def run() -> list[int]:
-        rows = Scanner(session, messages, marks, clock, ROWS)
         pages = rows.scan_deep(queue, ids.END) if is_deep else leases.join(queue, rows.scan(queue, 0, ids.END))
         found = [one.address async for page in pages for one in page]
-        await marks.rest()
+        await rows.marks.rest()
         return found
 
     return run
@@ -108,8 +115,9 @@ async def test_an_empty_queue_costs_a_few_queries_and_no_writes(is_deep: bool) -
 
     assert cassandra.asked == {
         cql.READ_NOW: 1,
+        cql.READ_SAMPLES: 1,
         **({} if is_deep else {cql.READ_MARKS: 1}),
-        cql.OCCUPIED_ROWS: ROWS // OCCUPIED_AT_ONCE,
+        cql.OCCUPIED_ROWS: ROWS // cql.PARTITION_KEYS_MAX,
     }
 
 
@@ -133,7 +141,7 @@ async def test_rows_that_can_not_be_asked_together_are_read_one_by_one() -> None
 
     assert await scanned(cassandra, clock) == addresses(messages)
 
-    assert cassandra.asked[cql.SCAN_MESSAGES] == OCCUPIED_AT_ONCE + 1
+    assert cassandra.asked[cql.SCAN_MESSAGES] == cql.PARTITION_KEYS_MAX + 1
 
 
 async def test_what_came_late_is_found_in_a_row_that_is_else_empty() -> None:

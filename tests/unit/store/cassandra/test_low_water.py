@@ -14,7 +14,9 @@ from cqs.store.cassandra.addresses import split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LowWaterMarks
+from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Row, Statement
+from cqs.store.cassandra.tombstones import Tombstones
 from cqs.testing.clock import ManualClock
 
 
@@ -38,7 +40,7 @@ async def test_a_miss_is_forgotten_when_another_node_has_deleted_the_late_arriva
     addresses = ids.Addresses(clock, random.Random(1))
     deleted, kept = addresses.next(), addresses.next()
     session = cast(Session, Scripted([kept]))
-    marks = LowWaterMarks(session, clock, EarlierClock(session, clock))
+    marks = LowWaterMarks(session, clock, EarlierClock(session, clock), Tombstones(session, clock, Options()))
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=1, modified_ms=1)
     for address in (deleted, kept):
         marks.miss_late(queue, ids.row_of(address), [address])

@@ -1,0 +1,162 @@
+"""Decides which ranges of a queue a deep scan reads.
+
+A deep scan does not trust the low-water marks, since a message can get below one unannounced: replicated late by
+another data centre, by a hint or by a repair, or written by a node that was paused. It reads what is new since the last
+one, and the places where that one found messages. To find late writes it also looks back, past FEW tombstones at most:
+
+    once in    1   2    4    8   16   32   64 minutes, and in a node's first deep scan of the queue
+    back by    4   8   16   32   64  128   to the oldest message that the TTL could keep
+
+So in a quiet queue a message is found within about as long as it was late, and within FULL_MINUTES at most. A busy
+queue is one with more tombstones than that. There each range is read again only as it reaches certain ages:
+
+    ░░░░░░▒▒░░░░░░░░░░░░░░▒▒░░░░░█░░░░░▒▒░░░░░░░░▒▒░░░░▒▒▒▒▒▒    ░ not read   █ found by the last scan
+       each day        192 min       24 min    3 min    new
+
+A message is then found by ten times the age at which it came, and within a day and FULL_MINUTES. The progress in a busy
+queue is stored, so that the next leader goes on from there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from cachetools import LRUCache
+
+from cqs.limits import RETENTION_S_MAX
+from cqs.queue import Queue
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.addresses import END_AT, TTL_S_MAX, at_of_ms
+from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.low_water import QUEUES_MAX, TRAIL_MS
+from cqs.store.cassandra.statements import Write, whole
+from cqs.store.cassandra.tombstones import Tombstones
+
+MINUTE_MS, DAY_MS = 60_000, 86_400_000
+LOOK_BACK_PERIODS = 4
+FULL_MINUTES = 64
+FEW = 100
+"""So many tombstones of a row may be read again by every scan."""
+AGES_MS = (3 * MINUTE_MS, 24 * MINUTE_MS, 192 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
+"""The third comes after the three hours for which Cassandra keeps hints."""
+_BEGAN_ROW = -1
+"""In place of a row in the stored progress: its value is `began_ms`."""
+
+Range = tuple[int, int]
+"""From one `at` to before another."""
+
+
+class Progress(NamedTuple):
+    """What a complete deep scan leaves to the next: all rows from `resume_at` on, and more ranges of some `rows`."""
+
+    began_ms: int
+    resume_at: int
+    rows: dict[int, list[Range]]
+
+    def get_first_at(self, row: int) -> int:
+        """The row held no message below this."""
+        return min([self.resume_at, *(start_at for start_at, _ in self.rows.get(row, ()))])
+
+
+class Plan(NamedTuple):
+    """What a deep scan reads: `ranges` in all rows, and more in some `rows`. They may overlap."""
+
+    began_ms: int
+    is_busy: bool
+    ranges: list[Range]
+    rows: dict[int, list[Range]]
+
+
+@dataclass(eq=False)
+class DeepScans:
+    """The progress of deep scans, by storage id. Methods raise StoreUnavailable."""
+
+    session: Session
+    time: EarlierClock
+    tombstones: Tombstones
+    rows: int
+
+    def __post_init__(self) -> None:
+        self._progress: LRUCache[int, Progress] = LRUCache(QUEUES_MAX)
+
+    async def plan(self, queue: Queue) -> Plan:
+        """For a deep scan that begins now."""
+        await self.time.look()
+        now_ms, storage_id = self.time.now_ms(), queue.storage_id
+        oldest_at = at_of_ms(max(queue.created_ms, now_ms - TTL_S_MAX * 1_000) - TRAIL_MS)
+        busy_at = await self.tombstones.find_end(storage_id, oldest_at, FEW)
+        is_busy = busy_at < END_AT
+        last = await self._read_progress(storage_id) if is_busy else self._progress.get(storage_id)
+        if last is None:
+            return Plan(now_ms, is_busy, [(oldest_at, END_AT)], {})
+        back_at = oldest_at
+        if storage_id in self._progress and (minutes := _longest_period(last.began_ms, now_ms)) < FULL_MINUTES:
+            back_at = max(oldest_at, at_of_ms(min(last.began_ms, now_ms) - LOOK_BACK_PERIODS * minutes * MINUTE_MS))
+        ranges = [
+            (min(last.resume_at, at_of_ms(now_ms - TRAIL_MS)), END_AT),
+            (back_at, await self.tombstones.find_end(storage_id, back_at, FEW)),
+        ]
+        ranges += [one for one in _list_aged(queue, last.began_ms, now_ms) if one[1] > busy_at]
+        return Plan(now_ms, is_busy, ranges, last.rows)
+
+    async def finish(self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]]) -> None:
+        """The plan was read up to `end_at`, and had messages in these ranges. May also raise OutcomeUnknown."""
+        progress = Progress(plan.began_ms, min(end_at, at_of_ms(plan.began_ms - TRAIL_MS)), found)
+        self._progress[queue.storage_id] = progress
+        if plan.is_busy:
+            values = {_BEGAN_ROW: plan.began_ms} | {row: progress.get_first_at(row) for row in range(self.rows)}
+            key = to_progress_key(self.session, queue.storage_id)
+            await self.session.write([Write(cql.SAVE_MARK, (*key, *one, RETENTION_S_MAX)) for one in values.items()])
+
+    async def find_floors(self, queue: Queue) -> dict[int, int]:
+        """By row, an `at` below which deep scans found no message, expired or not, although they looked again at the
+        first of the ages. Empty if none is known."""
+        if (last := await self._read_progress(queue.storage_id)) is None:
+            return {}
+        settled_at = _find_aged_at(last.began_ms, AGES_MS[0])
+        return {row: min(last.get_first_at(row), settled_at) for row in range(self.rows)}
+
+    async def _read_progress(self, storage_id: int) -> Progress | None:
+        """This node's, unless the stored one is later. That tells only where each row begins."""
+        stored = dict(whole(await self.session.read(cql.READ_MARKS, to_progress_key(self.session, storage_id))))
+        began_ms, own = stored.pop(_BEGAN_ROW, 0), self._progress.get(storage_id)
+        if len(stored) < self.rows or began_ms <= (own.began_ms if own else 0):
+            return own
+        resume_at = max(stored.values())
+        return Progress(began_ms, resume_at, {row: [(at, resume_at)] for row, at in stored.items()})
+
+
+def to_progress_key(session: Session, storage_id: int) -> tuple[str, int]:
+    """The partition of `low_water_marks` that holds a queue's progress."""
+    return f"sweep in {session.datacenter}", storage_id
+
+
+def merge_ranges(ranges: Iterable[Range], end_at: int) -> list[Range]:
+    """Their union below `end_at`, in order."""
+    merged: list[Range] = []
+    for low, high in sorted((low, min(high, end_at)) for low, high in ranges):
+        if merged and low <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(high, merged[-1][1]))
+        elif low < high:
+            merged.append((low, high))
+    return merged
+
+
+def _list_aged(queue: Queue, last_ms: int, now_ms: int) -> list[Range]:
+    """What has reached one of the ages between the two times, or has come near the end of its retention."""
+    ages_ms = (*AGES_MS, queue.settings.retention_ms * 3 // 4)
+    return [(_find_aged_at(last_ms, age_ms), _find_aged_at(now_ms, age_ms)) for age_ms in ages_ms]
+
+
+def _find_aged_at(now_ms: int, age_ms: int) -> int:
+    """Below this `at`, all has reached the age. It moves in steps, so that most scans have nothing to read for it."""
+    step_ms = min(age_ms // 4, 10 * MINUTE_MS)
+    return at_of_ms((now_ms - age_ms) // step_ms * step_ms)
+
+
+def _longest_period(one_ms: int, other_ms: int) -> int:
+    """The longest of the periods of 1, 2, 4, … minutes that began anew between the two times; at least 1."""
+    return 1 << max(0, (one_ms // MINUTE_MS ^ other_ms // MINUTE_MS).bit_length() - 1)

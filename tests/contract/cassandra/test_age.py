@@ -1,0 +1,220 @@
+"""Queues that are built old on a fast clock, on a real node that warns at Cassandra's stock 1,000 tombstones.
+
+A queue here has one row, which gets what each of 100 rows gets at 1,000 messages a second: 128 at once, every 12.8 s.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from cqs import ids
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.store.cassandra import CassandraStore, Options
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.addresses import at_of_ms
+from cqs.store.cassandra.low_water import LATE_KEPT_MS
+from cqs.store.cassandra.messages import _insert
+from cqs.testing.clock import ManualClock
+from tests.cassandra_server import Ring
+from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
+from tests.contract.store.home import Maker, addresses_of, find_oldest, held
+from tests.needs import needs
+
+pytestmark = [needs("java", "mvn"), pytest.mark.slow]
+
+BURST, TURN_MS, TURNS_PER_STEP = 128, 12_800, 5
+MINUTE_MS = 60_000
+
+
+class Traffic:
+    """Sends and deletes messages, and counts the tombstones that the reads of watched nodes pass."""
+
+    def __init__(self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock) -> None:
+        self._store, self._queue, self._make, self._clock = store, queue, make, clock
+        self.deleted: list[int] = []
+        self.passed: list[int] = []
+
+    async def step(self) -> None:
+        """64 seconds."""
+        for _ in range(TURNS_PER_STEP):
+            await self._store.append(self._queue, messages := self._make.messages(BURST))
+            await self._store.delete(self._queue, addresses_of(messages))
+            self.deleted += map(ids.key_of, addresses_of(messages))
+            await self._store.swept()
+            self._clock.advance_ms(TURN_MS)
+
+    async def write_unannounced(self, message: Message) -> None:
+        await self._store.session.write([_insert(self._queue.storage_id, 0, message, self._clock.now_ms())])
+
+    def watch(self, node: CassandraStore) -> CassandraStore:
+        read = node.session.read
+
+        async def counting(statement, values, *rest):
+            found = await read(statement, values, *rest)
+            if statement is cql.OCCUPIED_ROWS:
+                self._count(values[2], found[0][1] if found else values[3])
+            elif statement in (cql.SCAN_MESSAGES, cql.FIRST_MESSAGE):
+                self._count(values[2], found[-1][0] if len(found) == values[5] else values[4])
+            return found
+
+        node.session.read = counting  # type: ignore[method-assign, assignment]
+        return node
+
+    def _count(self, start_at: int, end_at: int) -> None:
+        self.passed.append(bisect_left(self.deleted, end_at) - bisect_left(self.deleted, start_at))
+
+
+async def sweep(node: CassandraStore, queue: Queue, end: int = ids.END) -> list[int]:
+    return [one.address async for page in node.deep_scan(queue, end=end) for one in page]
+
+
+class TestAge(OnCassandra):
+    @pytest.fixture
+    def home(self, keyspace: Options, clock: ManualClock) -> CassandraHome:
+        return CassandraHome(replace(keyspace, rows=1), clock)
+
+    @pytest.fixture
+    def traffic(self, store, queue, make, clock) -> Traffic:
+        return Traffic(store, queue, make, clock)
+
+    @pytest.fixture(autouse=True)
+    def _without_warnings(self, cassandra_ring: Ring, keyspace: Options) -> Iterator[None]:
+        before = len(cassandra_ring.read_warnings())
+        yield
+        assert [line for line in cassandra_ring.read_warnings()[before:] if keyspace.keyspace in line] == []
+
+    @pytest.mark.parametrize("steps", [15, pytest.param(225, marks=pytest.mark.extended, id="four hours")])
+    async def test_sweeps_pass_a_tombstone_a_few_times_even_behind_a_message_that_stays(
+        self, store, queue, make, home, traffic, steps
+    ) -> None:
+        await store.append(queue, [kept := make.message()])
+        leader = traffic.watch(await home.open())
+        for _ in range(steps):
+            await traffic.step()
+            assert await sweep(leader, queue) == [kept.address]
+
+        assert len(traffic.deleted) <= sum(traffic.passed) < 5 * len(traffic.deleted)
+        assert await sweep(await home.open(), queue) == [kept.address]
+
+    async def test_every_reader_gets_past_the_tombstones_between_two_messages(self, store, queue, make, home, traffic):
+        await store.append(queue, [first := make.message()])
+        for _ in range(5):
+            await traffic.step()
+        await store.append(queue, [last := make.message()])
+        both, node = addresses_of([first, last]), await home.open()
+
+        assert await find_oldest(node, (queue, first.address + 1)) == {queue.uid: last.address}
+        assert await node.occupied(queue, [0]) == [0]
+        assert [one.address for one in await node.head(queue, 0, 10)] == both
+        assert await held(node, queue) == both
+        assert [one.address async for page in node.scan(queue, first.address + 1) for one in page] == [last.address]
+        assert await sweep(node, queue, last.address) == [first.address]
+        assert await sweep(node, queue) == both
+        await node.delete(queue, [first.address])
+        await node.marks.advance(queue, 0)
+        assert await held(node, queue) == [last.address]
+
+    async def test_a_new_leader_goes_on_where_the_last_one_stopped(self, store, queue, make, home, traffic) -> None:
+        for _ in range(15):
+            await traffic.step()
+        await sweep(store, queue)
+        await store.append(queue, [message := make.message()])
+        leader = traffic.watch(await home.open())
+
+        assert await find_oldest(leader, (queue, 0)) == {queue.uid: message.address}
+        assert await sweep(leader, queue) == [message.address]
+        assert sum(traffic.passed) < len(traffic.deleted) / 2
+
+    @pytest.mark.parametrize(("late_minutes", "found_minutes"), [(2, 4), (20, 30), (180, 202), (1_500, 2_890)])
+    async def test_a_late_write_among_tombstones_is_found_while_leaders_change(
+        self, store, queue, make, clock, home, traffic, late_minutes, found_minutes
+    ) -> None:
+        await traffic.step()
+        late, other = make.message(), await home.open()
+        await traffic.step()
+        clock.advance_ms(late.sent_ms + late_minutes * MINUTE_MS - clock.now_ms())
+        assert await sweep(store, queue) == await held(store, queue) == []
+
+        await traffic.write_unannounced(late)
+        clock.advance_ms((found_minutes - late_minutes - 1) * MINUTE_MS)
+
+        for leader in (other, store, store):
+            clock.advance_ms(MINUTE_MS)
+            assert await sweep(leader, queue) == [late.address]
+
+    async def test_an_announced_late_write_is_found_at_once(self, store, queue, make, traffic) -> None:
+        await traffic.step()
+        late = make.message()
+        await traffic.step()
+        await sweep(store, queue)
+
+        await store.append(queue, [late])
+
+        assert await find_oldest(store, (queue, 0)) == {queue.uid: late.address}
+        assert await sweep(store, queue) == [late.address]
+
+    async def test_forgetting_many_late_arrivals_spares_the_living_and_the_new(self, store, queue, make, clock, home):
+        late, other = make.messages(1_200), await home.open()
+        living, new = late.pop(600), late.pop(300)
+        clock.advance_ms(MINUTE_MS)
+        await store.append(queue, [*late, living])
+        await store.delete(queue, addresses_of(late))
+        await find_oldest(store, (queue, living.address))
+        clock.advance_ms(LATE_KEPT_MS)
+
+        await store.marks.list_late(queue)
+        await other.append(queue, [new])
+        store.marks.miss_late(queue, 0, addresses_of(late))
+        await store.swept()
+
+        assert await store.marks.list_late(queue) == addresses_of([new, living])
+
+    async def test_the_mark_of_a_busy_queue_advances_beside_400_quiet_ones(self, keyspace, store, queue, make, clock):
+        node = await CassandraHome(keyspace, clock).open()
+        quiet = [make.queue(f"quiet-{number}") for number in range(400)]
+        in_each_row = [ids.pack(at_of_ms(clock.now_ms()), row << ids.INCARNATION_BITS) for row in range(100)]
+        clock.advance_ms(2 * MINUTE_MS)
+        for _ in range(30):
+            node.marks.count_deleted(queue, [make.address() for _ in range(400)])
+            for one in quiet:
+                node.marks.count_deleted(one, in_each_row)
+            await node.swept()
+        await node.close()
+
+        await store.marks.load(queue)
+        assert store.marks.floor(queue, 0) > at_of_ms(clock.now_ms() - MINUTE_MS)
+
+    async def test_samples_last_as_long_as_tombstones(self, queue, home, traffic) -> None:
+        await ask(home.options, "ALTER TABLE messages WITH gc_grace_seconds = 172800")
+        await traffic.step()
+
+        query = f"SELECT TTL(receive_count) FROM receives WHERE queue_id = {queue.storage_id} AND row = -1"
+        assert {round(ttl_s / 3_600) for (ttl_s,) in await ask(home.options, query)} == {48}
+
+    @pytest.mark.extended
+    async def test_expired_samples_are_no_tombstones(self, store, queue, make, home) -> None:
+        alter = "ALTER TABLE {} WITH gc_grace_seconds = {}".format
+        await ask(home.options, alter("messages", 1), alter("receives", 1))
+        try:
+            await store.scanner.tombstones.record(queue.storage_id, [make.address() for _ in range(1_500)])
+            await asyncio.sleep(3)  # Cassandra's clock can't be advanced.
+
+            assert await store.session.read(cql.READ_SAMPLES, (queue.storage_id, 0, 10)) == []
+        finally:
+            await ask(home.options, alter("messages", 14_400), alter("receives", 14_400))
+
+    async def test_the_delete_of_an_old_message_has_a_recent_timestamp(self, store, queue, make, clock, home) -> None:
+        await store.append(queue, [message := make.message()])
+        clock.advance_ms(3 * 1_440 * MINUTE_MS)
+        await store.delete(queue, [message.address])
+
+        statement, (*columns, _, ttl_s) = _insert(queue.storage_id, 0, message, clock.now_ms())
+        await store.session.write([cql.Write(statement, (*columns, (clock.now_ms() - MINUTE_MS) * 1_000, ttl_s))])
+
+        assert await store.filter_stored(queue, [message.address]) == set()
