@@ -10,6 +10,8 @@ that iteration. In a batch of 64, a statement costs the client a twelfth of a si
 decide which write wins, so batches may mix inserts and deletes, and lanes need keep no order beyond one batch at a
 time.
 
+A batch has one partition key, so Cassandra's thresholds for a batch's size and partitions do not apply to it.
+
 Batches wait for a budget of bytes in flight. Writes with a large message have their own lanes, and wait for the
 congestion window instead, so small messages, deletes and leases never wait for them here.
 """
@@ -77,7 +79,7 @@ class WriteBatcher:
         self._write = write
         self._now_s = now_s
         self._lanes: dict[_Key, list[_Entry]] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[_Key, asyncio.Task[None]] = {}
         self._pending_weight = 0
         self._pending_by_queue: dict[Hashable, int] = {}
         self._budgets = {False: ByteBudget(SMALL_IN_FLIGHT_MAX, now_s), True: large_budget or ByteBudget(0, now_s)}
@@ -88,15 +90,17 @@ class WriteBatcher:
         """Durable when it returns. `weights`: bytes of each write beyond the usual. Raises StoreUnavailable when none
         was written (StoreBehind if too much is waiting already, or it was not begun within WAIT_S_MAX); OutcomeUnknown
         when some may have been written. `partition` begins with the queue's storage id."""
-        queue, key = partition[0], _Key(partition, max(weights, default=0) > SMALL_WEIGHT_MAX)
+        total = STATEMENT_WEIGHT * len(writes) + sum(weights)
+        is_large = total > SMALL_WEIGHT_MAX and max(weights, default=0) > SMALL_WEIGHT_MAX
+        queue, key = partition[0], _Key(partition, is_large)
         self._budgets[key.is_large].check(queue)
         pending_max = PENDING_WEIGHT_MAX if key.is_large else PENDING_WEIGHT_MAX + SMALL_RESERVE
         if self._pending_weight + self._pending_by_queue.get(queue, 0) > pending_max:
             raise StoreBehind("Too many writes are waiting for Cassandra. Nothing was written.")
-        entries = [self._enter(key, part, weight) for part, weight in _parts(writes, weights)]
-        if len(entries) == 1:
-            await entries[0].future
+        if len(writes) == 1 or (len(writes) <= BATCH_STATEMENTS_MAX and total <= BATCH_WEIGHT_MAX):
+            await self._enter(key, writes, total).future
         else:
+            entries = [self._enter(key, part, weight) for part, weight in _parts(writes, weights)]
             await together(_result(entry.future) for entry in entries)
 
     async def rest(self) -> None:
@@ -105,7 +109,7 @@ class WriteBatcher:
             await asyncio.gather(
                 *[entry.future for lane in self._lanes.values() for entry in lane], return_exceptions=True
             )
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await asyncio.gather(*self._tasks.values(), return_exceptions=True)
 
     def _enter(self, key: _Key, writes: Sequence[Write], weight: int) -> _Entry:
         loop = asyncio.get_running_loop()
@@ -114,36 +118,31 @@ class WriteBatcher:
         lane = self._lanes.get(key)
         if lane is None:
             self._lanes[key] = [entry]
-            loop.call_soon(self._start, key)
+            loop.call_soon(self._start, loop, key)
         else:
             lane.append(entry)
         return entry
 
-    def _start(self, key: _Key) -> None:
-        task = asyncio.ensure_future(self._run(key))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+    def _start(self, loop: asyncio.AbstractEventLoop, key: _Key) -> None:
+        self._tasks[key] = loop.create_task(self._run(key))
 
     async def _run(self, key: _Key) -> None:
         lane = self._lanes[key]
         while lane:
-            late = _late(lane, self._now_s())
-            self._settle(key, late, StoreBehind(_TOO_SLOW))
-            batch = _next_batch(lane)
-            if not batch:
+            if self._now_s() - lane[0].entered_s >= WAIT_S_MAX:
+                self._settle(key, _late(lane, self._now_s()), StoreBehind(_TOO_SLOW))
                 continue
+            batch, writes, weight = _take_batch(lane)
             error: Exception | None = None
             try:
-                await self._send(key, batch)
+                await self._send(key, writes, weight or STATEMENT_WEIGHT, batch[0].entered_s)
             except Exception as failure:  # Even a bug concerns only the calls that wait, not those that come later.
                 error = failure
             self._settle(key, batch, error)
-        del self._lanes[key]
+        del self._lanes[key], self._tasks[key]
 
-    async def _send(self, key: _Key, batch: Sequence[_Entry]) -> None:
-        budget, queue, since_s = self._budgets[key.is_large], key.partition[0], batch[0].entered_s
-        weight = sum(entry.weight for entry in batch) or STATEMENT_WEIGHT
-        writes = [write for entry in batch for write in entry.writes]
+    async def _send(self, key: _Key, writes: Sequence[Write], weight: int, since_s: float) -> None:
+        budget, queue = self._budgets[key.is_large], key.partition[0]
         await budget.acquire(queue, lambda: weight, since_s, since_s + WAIT_S_MAX - self._now_s())
         try:
             if self._now_s() - since_s >= WAIT_S_MAX:  # This process may have been paused.
@@ -210,14 +209,18 @@ def _late(lane: list[_Entry], now_s: float) -> list[_Entry]:
     return late
 
 
-def _next_batch(lane: list[_Entry]) -> list[_Entry]:
-    count = weight = taken = 0
+def _take_batch(lane: list[_Entry]) -> tuple[list[_Entry], list[Write], int]:
+    """Removes the first entries that fit into a batch. Returns them, their writes and their weight."""
+    writes: list[Write] = []
+    weight = taken = 0
     for entry in lane:
-        count += len(entry.writes)
-        weight += entry.weight
-        if taken and (count > BATCH_STATEMENTS_MAX or weight > BATCH_WEIGHT_MAX):
+        if taken and (
+            len(writes) + len(entry.writes) > BATCH_STATEMENTS_MAX or weight + entry.weight > BATCH_WEIGHT_MAX
+        ):
             break
+        writes += entry.writes
+        weight += entry.weight
         taken += 1
     batch = lane[:taken]
     del lane[:taken]
-    return batch
+    return batch, writes, weight

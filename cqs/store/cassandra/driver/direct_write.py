@@ -191,11 +191,13 @@ class DirectWriter:
         return None
 
     def _answered(self, waiter: asyncio.Future[Attempt], pool: Any, statement: Statement, answer: object) -> None:
-        if isinstance(answer, ErrorMessage) and is_refusal(error := answer.to_exception()):
+        attempt = classify_response(answer)
+        if attempt is Attempt.DONE:
+            if self._refusals:
+                self._refusals.record_success(pool.host.address, statement)
+        elif isinstance(answer, ErrorMessage) and is_refusal(error := answer.to_exception()):
             self._refusals.record(pool.host.address, statement, error)
-        elif self._refusals and isinstance(answer, ResultMessage):
-            self._refusals.record_success(pool.host.address, statement)
-        self._reactor.tell(classify_response(answer), waiter)
+        self._reactor.tell(attempt, waiter)
 
 
 def classify_response(answer: object) -> Attempt:

@@ -212,6 +212,8 @@ class LoopConnection(CheckedConnection):
     def _taken(self) -> bytes:
         pieces, size = [], 0
         with self.lock:
+            if len(self._unsent) == 1:
+                return self._unsent.popleft()
             while self._unsent and size < WRITE_BYTES:
                 pieces.append(self._unsent.popleft())
                 size += len(pieces[-1])

@@ -52,6 +52,9 @@ UNANSWERED_BYTES_MAX = 10 << 20
 SMALL_REQUEST_BYTES = 16 << 10
 """Requests up to this size are sent beyond UNANSWERED_BYTES_MAX too."""
 _OVERLOADED = OverloadedErrorMessage.error_code.to_bytes(4)
+_VOID_FRAME = (0, ResultMessage.opcode, RESULT_KIND_VOID.to_bytes(4))
+"""The flags, opcode and body that answer nearly every write. They need no decoding."""
+_VOID = ResultMessage(RESULT_KIND_VOID)
 
 Columns = Sequence[tuple[Any, ...]]
 """Keyspace, table, name and type of each."""
@@ -112,7 +115,7 @@ class CheckedConnection(Connection):  # type: ignore[misc]
 
     def _decode(self, decoder: Callable[..., Any], request: Any, columns: Columns | None, *frame: object) -> Any:
         try:
-            answer = decoder(*frame)
+            answer = _VOID if frame[3:6] == _VOID_FRAME else decoder(*frame)
         except Exception as error:  # The driver would log the frame, with the bodies in it.
             return self._reject(f"sent an answer that can't be decoded ({type(error).__name__})")
         return answer if fits(request, columns, answer) else self._reject("sent an answer that fits another request")
