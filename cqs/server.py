@@ -184,7 +184,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.deadlines.run,
         coherence.damaged.run,
     ]
-    return [keep_running(engine.clock, loop) for loop in loops]
+    return [keep_running(engine.clock, loop, engine.background.failures) for loop in loops]
 
 
 @dataclass(frozen=True, slots=True)
@@ -402,6 +402,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         refused = pair.refused if pair else []
         is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        readiness.failures = engine.background.failures
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
