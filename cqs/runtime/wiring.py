@@ -48,6 +48,7 @@ from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
 from cqs.metrics.declarations import (
     BACKUP_AGE,
+    CALLS_PIPELINED,
     CALLS_SHED,
     CALLS_WAITING,
     CONNECTIONS,
@@ -332,7 +333,7 @@ def build_dispatcher(
     engine.metrics.watch(CALLS_WAITING, lambda: admission.waiting_count)
     engine.metrics.watch(CALLS_SHED, lambda: admission.shed_count)
     make: Callable[..., Dispatcher] = Dispatcher if tracing is None else tracing.dispatcher
-    return make(
+    dispatcher = make(
         engine,
         access,
         RequestIds(engine.rng),
@@ -353,6 +354,8 @@ def build_dispatcher(
         successor=successor,
         is_standby=is_standby,
     )
+    engine.metrics.watch(CALLS_PIPELINED, lambda: dispatcher.pipelined_count)
+    return dispatcher
 
 
 def watch_http(engine: Engine, http: HttpServer) -> None:

@@ -14,6 +14,7 @@ from deploy.cluster.api_node import ApiNode
 from tests.drills.history import Withheld
 
 _FROM_STORE = re.compile(r"^cqs_messages_from_store_total\S* (\S+)", re.MULTILINE)
+_PIPELINED = re.compile(r"^cqs_calls_pipelined_total\S* (\S+)", re.MULTILINE)
 _STALLED = re.compile(r'^cqs_stalled_seconds{.*queue="([^"]*)"', re.MULTILINE)
 _STANDBYS = re.compile(r"^cqs_standby_servers (\S+)", re.MULTILINE)
 _BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*')
@@ -21,8 +22,16 @@ _BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*')
 
 def count_from_store(nodes: Sequence[ApiNode]) -> int:
     """How many messages the nodes have delivered without a cache. They must run."""
-    texts = map(_scrape, nodes)
-    return round(sum(float(one) for text in texts for one in _FROM_STORE.findall(text)))
+    return _sum_up(_FROM_STORE, nodes)
+
+
+def count_pipelined(nodes: Sequence[ApiNode]) -> int:
+    """How many calls the nodes have answered in `cqs.api.pipeline`. They must run."""
+    return _sum_up(_PIPELINED, nodes)
+
+
+def _sum_up(metric: re.Pattern[str], nodes: Sequence[ApiNode]) -> int:
+    return round(sum(float(one) for node in nodes for one in metric.findall(_scrape(node))))
 
 
 def count_standbys(node: ApiNode) -> int:

@@ -18,7 +18,14 @@ from tests.drills.faulting import LONG, SHORT
 from tests.drills.history import POPS, Call, History
 from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.memory import GROWN, GROWN_MAX
-from tests.drills.node_reports import count_from_store, list_stalled, read_bugs, read_stalls, read_withheld
+from tests.drills.node_reports import (
+    count_from_store,
+    count_pipelined,
+    list_stalled,
+    read_bugs,
+    read_stalls,
+    read_withheld,
+)
 from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
 from tests.drills.progress import find_stalls
@@ -187,6 +194,8 @@ async def perform(
         if place.ring is not None and not run.outstanding:
             await find_the_rest(place, run, list(run.urls))
         await demand_no_stall(place, run)
+        if place.ring is not None and not await asyncio.to_thread(count_pipelined, place.nodes):
+            run.history.unmet.append("not true: calls go through the pipeline")
         await place.stop_nodes()
         if not run.history.faults and (stalled := read_stalls(node.log for node in place.nodes)):
             run.history.unmet.append(f"reported as stalled without a fault: {sorted(stalled)}")
