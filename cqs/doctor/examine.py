@@ -16,14 +16,15 @@ from cqs.identity import Mode
 from cqs.runtime.backends import build_backend
 from cqs.runtime.wiring import build_webhook_hosts
 from cqs.store.served import StoreLost
-from cqs.util.finding import Finding, error, warning
+from cqs.util.finding import Finding, Level, error, warning
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
-    """All findings, including positive ones. Changes nothing. Raises CannotStart if a driver is not installed."""
+    """All findings, including positive ones. Changes no data. Raises CannotStart if a driver is not installed."""
     config = loaded.config
     findings = [warning("settings", text, "check that this is what you want") for text in loaded.warnings]
     backend = stored = None
+    unread = ""
     with suppress(ConfigError):  # `check_start` reports it.
         backend = build_backend(config, clock)
     findings += check_host(config, backend)
@@ -32,8 +33,8 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
             stored = await backend.read_catalog()
         except StoreLost as lost:
             findings.append(error("store", lost.problem, lost.remedy))
-        except StoreUnavailable:  # The backend's own checks explain it.
-            pass
+        except StoreUnavailable as failure:
+            unread = str(failure)
     findings += await check_start(loaded, stored, clock)
     if stored is not None:
         findings += check_queues(stored.queues)
@@ -55,5 +56,9 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         except ConfigError as wrong:
             findings.append(error("redis", str(wrong), "correct it"))
     if backend is not None:
-        findings += await backend.check_servers()
+        servers = await backend.check_servers()
+        findings += servers
+        if unread and config.backends.cassandra and all(one.level is not Level.ERROR for one in servers):
+            told = f"queues, topics and users could not be checked: {unread}"
+            findings.append(warning("store", told, "remove that cause, and run cqs doctor again"))
     return findings

@@ -25,6 +25,8 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
     """False if there is only one copy."""
     problem: str = ""
     """Why all this is unknown, as a sentence; "" = it is known."""
+    has_incremental: bool = False
+    """There were incremental repairs among the records that were read."""
 
     def measure_age_s(self, now_ms: int) -> float:
         """NaN if it is unknown, infinite if no repair was found, 0 if none is needed."""
@@ -53,6 +55,8 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
             text = f"Table {self.table} has had no complete repair in the {age} of its life; its gc_grace is {grace}."
         else:
             text = f"The last complete repair of table {self.table} began {age} ago; its gc_grace is {grace}."
+        if self.has_incremental:
+            text += " Its incremental repairs do not count."
         return f"{text} What was deleted can come back." if self.assess(now_ms) is Level.ERROR else text
 
 

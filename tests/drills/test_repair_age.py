@@ -91,11 +91,12 @@ def test_only_a_complete_repair_resets_the_age(tmp_path: Path) -> None:
         )
         ((level, _, text, to_do),) = [one for one in doctor(*flags, **LOGIN).findings if one[1] == "repair"]
         assert level == "warning" and "unknown" in text and "no SELECT permission" in text
-        administer(ring, to_do.replace("the user", "cqs"))
+        administer(ring, to_do)
 
         first.run_nodetool("repair", "cqs", *TABLES)
         first.run_nodetool("repair", "--full", "--in-dc", "dc1", "cqs", *TABLES)
         assert read_repaired_s(options) == 0
+        assert "incremental repairs do not count" in doctor(*flags, **LOGIN).about("repair")[0][1]
 
         began_s = time.time()
         first.run_nodetool(*command)

@@ -1,13 +1,15 @@
-"""Checks a Cassandra cluster: reachability, version, schema, replication, durability, clocks and repairs."""
+"""Checks a Cassandra ring: reachability, version, schema, replication, durability, clocks, repairs and guardrails."""
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
+from cqs.store.cassandra.dry_run import Objection, Verdict, try_statements
 from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
 from cqs.store.repair_status import RepairStatus
 from cqs.util.finding import Finding, Level, check_clock, error, ok, warning
@@ -15,8 +17,10 @@ from cqs.util.plural import counted, plural
 
 COPIES_MIN = 3
 """With three, one may be lost and the other two still form a quorum."""
-MAJOR_VERSION_MIN = 5
-"""The first with UnifiedCompactionStrategy."""
+VERSION_MIN = (4, 1)
+"""The first with Paxos v2."""
+NAMED_MAX = 3
+_GUARDRAIL = re.compile(r"Guardrail (\w+) violated")
 _DURABLE = ("group", "batch")
 
 
@@ -36,15 +40,70 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
             error(part, reason, to_do if "refused" in reason else f"{to_do}, or whether it has TLS (cassandra_tls)")
         ]
     repairs = [assess_repair(found.repair, options, clock.now_ms())] if found.repair else []
-    return assess_cluster(part, options, found) + repairs
+    return assess_cluster(part, options, found) + repairs + await _check_statements(options, clock, found)
+
+
+async def _check_statements(options: Options, clock: Clock, found: ProbeResult) -> list[Finding]:
+    untried = "statements were not tried against the ring's guardrails"
+    is_elsewhere = options.datacenter not in ("", *(node.datacenter for node in found.nodes))
+    if found.schema_problem or found.unread or is_elsewhere:
+        return [warning("guardrails", untried, "correct the error about Cassandra, and run cqs doctor again")]
+    is_global = len((found.replication or {}).keys() - {"class"}) > 1
+    try:
+        objections = await try_statements(options, clock, has_topics=found.has_topics, is_global=is_global)
+    except StoreUnavailable as failure:
+        return [warning("guardrails", f"{untried}: {failure}", "run cqs doctor again")]
+    return assess_objections(objections, options)
+
+
+def assess_objections(objections: Sequence[Objection], options: Options) -> list[Finding]:
+    """One finding for each cause, however many statements and nodes it affects."""
+    groups: dict[tuple[Verdict, str], list[Objection]] = {}
+    for one in objections:
+        groups.setdefault((one.verdict, _suggest_remedy(one, options)), []).append(one)
+    findings = []
+    for (verdict, to_do), group in groups.items():
+        names, nodes = _name_some([one.statement for one in group]), _name_some([one.address for one in group])
+        told = {
+            Verdict.REFUSED: f"Cassandra at {nodes} refuses {names}",
+            Verdict.WARNED: f"Cassandra at {nodes} warns of {names}",
+            Verdict.UNTRIED: f"the statements from {names} on could not be tried at {nodes}",
+        }[verdict]
+        level = Level.ERROR if verdict is Verdict.REFUSED else Level.WARNING
+        findings.append(Finding(level, "guardrails", f"{told}: {group[0].text}", to_do))
+    return findings or [ok("guardrails", "Cassandra accepts every kind of statement, at its largest")]
+
+
+def _suggest_remedy(objection: Objection, options: Options) -> str:
+    if guardrail := _GUARDRAIL.search(objection.text):
+        return f"relax the guardrail {guardrail[1]} in cassandra.yaml: see Guardrails in docs/guides/cluster.md"
+    if "permission" in objection.text:
+        return _format_grant(f"ALL PERMISSIONS ON KEYSPACE {options.keyspace}", options)
+    return "look for the cause in that node's log, and run cqs doctor again"
+
+
+def _name_some(names: Sequence[str]) -> str:
+    distinct = list(dict.fromkeys(names))
+    more = f" and {len(distinct) - NAMED_MAX} more" if len(distinct) > NAMED_MAX else ""
+    return ", ".join(distinct[:NAMED_MAX]) + more
+
+
+def _format_grant(right: str, options: Options) -> str:
+    return f"GRANT {right} TO '{options.user}'" if options.user else f"GRANT {right} to the user"
 
 
 def assess_repair(status: RepairStatus, options: Options, now_ms: int) -> Finding:
     level = status.assess(now_ms)
     if "permission" in status.problem:
-        to_do = "GRANT SELECT ON KEYSPACE system_distributed to the user"
+        to_do = _format_grant("SELECT ON KEYSPACE system_distributed", options)
     elif status.problem:
         to_do = "check that the Cassandra nodes are up (nodetool status), and that each of them is repaired"
+    elif status.has_incremental:
+        to_do = (
+            f"schedule full repairs of {options.keyspace}, twice per gc_grace. K8ssandra's automatic ones are "
+            "incremental and weekly: name the keyspace in spec.reaper.autoScheduling.excludedKeyspaces, give it a "
+            "daily schedule in Reaper that is not incremental, and run cqs schema apply --gc-grace 2d"
+        )
     else:
         to_do = (
             f"run nodetool repair --full --partitioner-range {options.keyspace} on every Cassandra node, and schedule "
@@ -61,7 +120,7 @@ def assess_cluster(part: str, options: Options, found: ProbeResult) -> list[Find
     if answered < len(found.nodes):
         count = f"{answered} of {count} {plural(answered, 'answers', 'answer')}"
     in_order = ok(part, f"Cassandra {versions}, {count}, keyspace {options.keyspace} in order")
-    return [*_nodes(found), *(wrong or [in_order])]
+    return [*_nodes(found), *_check_unread(part, options, found), *(wrong or [in_order])]
 
 
 def _nodes(found: ProbeResult) -> Iterator[Finding]:
@@ -77,13 +136,32 @@ def _nodes(found: ProbeResult) -> Iterator[Finding]:
                 f"commitlog_sync is {node.sync}: what it acknowledged in the last seconds is lost if its machine dies",
                 "set commitlog_sync: batch in cassandra.yaml; with periodic only the copies on other machines protect",
             )
+        if node.paxos and node.paxos != "v2":
+            yield _assess_paxos(part, node.paxos)
+
+
+def _assess_paxos(part: str, variant: str) -> Finding:
+    if "without_linearizable" in variant:
+        risk = "a serial read or a failed condition may miss a write, which FIFO queues and the catalogue rely on"
+    else:
+        risk = "FIFO sends can wait several seconds after a Cassandra node is lost"
+    return warning(part, f"paxos_variant is {variant}: {risk}", "set paxos_variant: v2 in cassandra.yaml")
+
+
+def _check_unread(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:
+    for reason in sorted({node.unread for node in found.nodes if node.unread}):
+        nodes = _name_some([node.address for node in found.nodes if node.unread == reason])
+        to_do = "check in cassandra.yaml that they are batch and v2"
+        if "permission" in reason:
+            to_do = _format_grant("SELECT ON system_views.settings", options)
+        yield warning(part, f"commitlog_sync and paxos_variant of {nodes} could not be checked: {reason}", to_do)
 
 
 def _versions(found: ProbeResult) -> Iterator[Finding]:
     for node in found.nodes:
-        major = node.version.partition(".")[0]
-        if major.isdigit() and int(major) < MAJOR_VERSION_MIN:
-            told = f"Cassandra {node.version} is too old: the tables need {MAJOR_VERSION_MIN}.0 or newer"
+        numbers = tuple(map(int, re.findall(r"\d+", node.version)))
+        if numbers and numbers < VERSION_MIN:
+            told = f"Cassandra {node.version} is too old: CQS needs {VERSION_MIN[0]}.{VERSION_MIN[1]} or newer"
             yield error(f"cassandra {node.address}", told, "upgrade it")
 
 
@@ -146,7 +224,7 @@ def _to_read(options: Options, found: ProbeResult) -> str:
     if any(node.problem for node in found.nodes):
         return "start the nodes that do not answer (nodetool status)"
     if "permission" in found.unread:
-        return f"GRANT ALL PERMISSIONS ON KEYSPACE {options.keyspace} to the user"
+        return _format_grant(f"ALL PERMISSIONS ON KEYSPACE {options.keyspace}", options)
     return "check that most of the nodes that hold the keyspace are up (nodetool status)"
 
 

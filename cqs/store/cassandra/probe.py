@@ -19,21 +19,22 @@ from cqs.store.cassandra.driver.connect import ClusterConnection
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.statements import Row
 from cqs.store.cassandra.topics import Topics
 from cqs.store.repair_status import RepairStatus
 from cqs.store.served import ServedMark
 from cqs.topic import Topic
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
-_SYNC = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'"
+_SETTINGS = "SELECT name, value FROM system_views.settings WHERE name IN ('commitlog_sync', 'paxos_variant')"
 _REPLICATION = "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = %s"
 
 
 @dataclass(frozen=True, slots=True)
 class NodeProbe:
     """One node. `problem`: why it did not answer, "" = it did. `datacenter` is known in both cases, from other nodes;
-    the rest only if it answered. `sync`: commitlog_sync, "" = the node does not report it. `ahead_ms`: its clock
-    relative to ours."""
+    the rest only if it answered. `sync`, `paxos`: commitlog_sync and paxos_variant, "" = unknown, for the reason in
+    `unread`. `ahead_ms`: its clock relative to ours."""
 
     address: str
     problem: str = ""
@@ -41,6 +42,8 @@ class NodeProbe:
     version: str = ""
     sync: str = ""
     ahead_ms: float = 0.0
+    paxos: str = ""
+    unread: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +115,7 @@ async def _nodes(link: ClusterConnection, clock: Clock) -> list[NodeProbe]:
     before_ms = clock.now_ms()
     answers = await link.ask_each(_LOCAL)
     middle_ms = (before_ms + clock.now_ms()) / 2
-    syncs = await link.ask_each(_SYNC)
+    settings = await link.ask_each(_SETTINGS)
     places = {host.address: host.datacenter for host in link.hosts()}
     nodes: list[NodeProbe] = []
     for address, answer in sorted(answers.items()):
@@ -120,10 +123,17 @@ async def _nodes(link: ClusterConnection, clock: Clock) -> list[NodeProbe]:
             nodes.append(NodeProbe(address, str(answer), places.get(address, "")))
             continue
         datacenter, version, now = answer[0]
-        sync = syncs.get(address)
-        told = str(sync[0][0]) if isinstance(sync, list) and sync else ""
-        nodes.append(NodeProbe(address, "", datacenter, version, told, _ms_of(now) - middle_ms))
+        node = NodeProbe(address, "", datacenter, version, ahead_ms=_ms_of(now) - middle_ms)
+        nodes.append(_add_settings(node, settings.get(address, [])))
     return nodes
+
+
+def _add_settings(node: NodeProbe, answer: list[Row] | Exception) -> NodeProbe:
+    if isinstance(answer, Exception):
+        return replace(node, unread=str(answer))
+    found = {name: value for name, value in answer}
+    sync, paxos = found.get("commitlog_sync") or "", found.get("paxos_variant") or ""
+    return replace(node, sync=sync, paxos=paxos, unread="" if sync and paxos else "the node does not report both")
 
 
 def _ms_of(moment: datetime) -> float:

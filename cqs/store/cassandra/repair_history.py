@@ -20,6 +20,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from datetime import UTC, datetime
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 from uuid import UUID
@@ -113,6 +114,7 @@ class _History:
         self._ask, self._keyspace, self._datacenters = ask, keyspace, datacenters
         self._created_ms, self._now_ms = created_ms, now_ms
         self._repairs: dict[UUID, _Repair | None] = {}
+        self._incremental: set[UUID] = set()
 
     async def read_table(self, table: str, grace_s: int) -> RepairStatus:
         """Reads until the ring is covered, or a page ends before gc_grace began. Raises StoreUnavailable."""
@@ -124,12 +126,15 @@ class _History:
             commands.update(command for _, command in page if command)
             await self._read_commands(commands - self._repairs.keys())
             since_ms = _find_cover_ms([repair for command in commands if (repair := self._repairs[command])])
+            status = partial(
+                RepairStatus, table=table, grace_s=grace_s, has_incremental=bool(commands & self._incremental)
+            )
             if since_ms is not None and since_ms >= (self._created_ms or 0):
-                return RepairStatus(table=table, grace_s=grace_s, since_ms=since_ms)
+                return status(since_ms=since_ms)
             if len(page) < PAGE_ROWS or unix_time_from_uuid1(before := page[-1][0]) * 1_000 < start_ms:
                 is_young = start_ms == self._created_ms
                 since_ms = start_ms if is_young else None
-                return RepairStatus(table=table, grace_s=grace_s, since_ms=since_ms, is_since_creation=is_young)
+                return status(since_ms=since_ms, is_since_creation=is_young)
         raise StoreUnavailable(f"the newest {PAGES_MAX * PAGE_ROWS:,} of table {table} make up no complete repair.")
 
     async def _read_commands(self, commands: Set[UUID]) -> None:
@@ -138,6 +143,8 @@ class _History:
         while batch := tuple(islice(unread, COMMANDS_AT_ONCE)):
             rows = await self._ask(_COMMANDS.format(", ".join(["%s"] * len(batch))), batch)
             for command, started, options, ranges in rows:
+                if (options or {}).get("incremental") == "true":
+                    self._incremental.add(command)
                 if started and ranges and _is_full(options or {}, self._datacenters):
                     spans = [span for text in ranges for span in _parse_range(text)]
                     self._repairs[command] = _Repair(_to_ms(started), spans)

@@ -35,11 +35,13 @@ def test_all_in_order() -> None:
     assert (one.level, one.text) == ("ok", "Cassandra 5.0.6, 3 nodes, keyspace cqs in order")
 
 
-def test_a_node_older_than_5_0_is_an_error() -> None:
-    (one,) = found(ProbeResult([*NODES[:2], replace(NODES[2], version="4.1.9")], COPIES))
+def test_a_node_older_than_4_1_is_an_error() -> None:
+    (one,) = found(
+        ProbeResult([NODES[0], replace(NODES[1], version="4.1.10"), replace(NODES[2], version="4.0.19")], COPIES)
+    )
 
     assert (one.level, one.part) == ("error", "cassandra 10.0.0.3")
-    assert one.text == "Cassandra 4.1.9 is too old: the tables need 5.0 or newer"
+    assert one.text == "Cassandra 4.0.19 is too old: CQS needs 4.1 or newer"
 
 
 def test_a_silent_node_does_not_hide_that_the_rest_is_in_order() -> None:

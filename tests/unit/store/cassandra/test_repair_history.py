@@ -220,3 +220,14 @@ async def test_one_of_many_nodes_reads_for_all_and_a_reading_that_is_not_renewed
 
     assert readers == [0, 1]
     assert watches[1].status.assess(clock.now_ms()) == "warning"
+
+
+async def test_the_doctor_says_what_to_set_where_all_repairs_are_incremental() -> None:
+    records = Records()
+    assert "incremental" not in str(assess_repair(await records.read(), Options(), NOW_MS))
+    records.add(1, RING, incremental="true")
+
+    found = assess_repair(await records.read(), Options(), NOW_MS)
+
+    assert found.level == "error" and "incremental repairs do not count" in found.text
+    assert "autoScheduling.excludedKeyspaces" in found.to_do

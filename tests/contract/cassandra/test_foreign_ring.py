@@ -1,0 +1,105 @@
+"""Somebody else's ring: a role with all rights on one keyspace, which the operator made, and guardrails."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cqs.errors import StoreUnavailable
+from cqs.store.cassandra import Options, schema
+from deploy.cluster.jars import IS_VERSION_4, VERSION
+from tests.cassandra_server import Ring, Tuning, options_of, to_flags
+from tests.contract.cassandra.home import SECONDS_MAX, ask
+from tests.integration.doctor_case import Told, doctor
+from tests.integration.process import until
+from tests.needs import needs
+
+pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(600)]
+TOO_STRICT = {
+    "partition_keys_in_select_fail_threshold: 19": ("error", "partition_keys_in_select"),
+    "in_select_cartesian_product_warn_threshold: 24": ("warning", "in_select_cartesian_product"),
+    "page_size_warn_threshold: 999": ("warning", "page_size"),
+    "read_consistency_levels_disallowed: [ALL]": ("error", "read_consistency_levels"),
+}
+if not IS_VERSION_4:
+    TOO_STRICT |= {
+        "maximum_timestamp_fail_threshold: 10s": ("error", "maximum_timestamp"),
+        "minimum_timestamp_warn_threshold: 6h": ("warning", "minimum_timestamp"),
+        "column_value_size_warn_threshold: 512KiB": ("warning", "column_value_size"),
+    }
+
+
+def build_ring(*settings: str) -> Ring:
+    return Ring(tuning=Tuning(is_foreign=True, is_brief=True, is_started_once=True, sync="periodic", settings=settings))
+
+
+def apply_schema(ring: Ring) -> Options:
+    ring.create_keyspace("cqs")
+    assert asyncio.run(schema.apply(options_of(ring), {"dc1": 1})) is schema.Outcome.CREATED
+    return options_of(ring)
+
+
+def examine(options: Options, folder: Path) -> Told:
+    return doctor("--data-dir", str(folder), *to_flags(options))
+
+
+@pytest.fixture(scope="module")
+def ring() -> Iterator[Ring]:
+    with build_ring() as ring:
+        yield ring
+
+
+@pytest.fixture(scope="module")
+def options(ring: Ring) -> Options:
+    return apply_schema(ring)
+
+
+async def test_the_tables_get_the_compaction_of_the_rings_version(options: Options) -> None:
+    query = "SELECT compaction FROM system_schema.tables WHERE keyspace_name = 'cqs' AND table_name = 'messages'"
+    ((compaction,),) = await ask(options, query)
+
+    assert await ask(options, "SELECT release_version FROM system.local") == [(VERSION,)]
+    assert ("Leveled" if IS_VERSION_4 else "Unified") in compaction["class"]
+    assert await schema.apply(options, {}) is schema.Outcome.IN_PLACE
+
+
+async def test_a_role_that_may_not_create_the_keyspace_is_told_what_to_ask_for(ring: Ring) -> None:
+    with pytest.raises(StoreUnavailable, match=r"may not create it.*CREATE KEYSPACE.*; GRANT ALL PERMISSIONS"):
+        await schema.apply(options_of(ring, "other"), {})
+
+
+def test_a_check_that_cannot_run_names_the_grant_that_lets_it(ring: Ring, options: Options, tmp_path: Path) -> None:
+    before, told = ring.read_warnings(), examine(options, tmp_path)
+    (grant,) = [to_do for _, _, text, to_do in told.findings if "paxos_variant" in text and "could not" in text]
+    assert (told.code, [level for level, _ in told.about("guardrails")]) == (0, ["ok"])
+    assert ring.read_warnings() == before
+
+    ring.administer(grant)
+
+    until(lambda: "commitlog_sync is periodic" in str(examine(options, tmp_path).findings), SECONDS_MAX)
+
+
+async def test_the_log_records_each_kind_of_complaint(ring: Ring, options: Options) -> None:
+    before = len(ring.read_warnings())
+    deletes = "".join(f"DELETE FROM lease_minutes WHERE queue_id = 1 AND minute = {one};" for one in range(1_001))
+    inserts = "".join(f"INSERT INTO leaderships (name, holder) VALUES ('{one}', '{'x' * 600}');" for one in range(11))
+    batches = [f"BEGIN UNLOGGED BATCH {statements} APPLY BATCH" for statements in (deletes, inserts)]
+
+    await ask(options, *batches, "SELECT * FROM lease_minutes WHERE queue_id = 1")
+    with pytest.raises(StoreUnavailable, match="allow_filtering"):
+        await ask(options, "SELECT * FROM meta WHERE value = '' ALLOW FILTERING")
+
+    logged = "\n".join(ring.read_warnings()[before:])
+    for words in ("1001 tombstone", "Batch for", "Unlogged batch", "Guardrail allow_filtering"):
+        assert words in logged
+
+
+def test_the_doctor_names_each_guardrail_that_is_too_strict(tmp_path: Path) -> None:
+    with build_ring(*TOO_STRICT) as ring:
+        found = examine(apply_schema(ring), tmp_path).findings
+
+    named = {(level, to_do.split()[3]) for level, part, _, to_do in found if part == "guardrails"}
+    assert named == set(TOO_STRICT.values()), found
