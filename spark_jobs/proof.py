@@ -173,6 +173,8 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
         parser.error("--postgres goes with --endpoint: start the pair first")
     if options.endpoint and (options.cassandra or options.postgres) and not options.journal:
         parser.error("the store is compared with the journal: name it with --journal")
+    if options.cassandra_tls_ca and not options.endpoint:
+        parser.error("--cassandra-tls-ca goes with --endpoint: start the nodes first")
     if options.nodes > 1 and options.redis == "spawn":
         parser.error("several nodes share one Redis: name it with --redis")
     return options

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import shutil
 import socket
+import ssl
 import subprocess
 import tempfile
 from contextlib import suppress
@@ -102,6 +103,8 @@ class Keyspace:
     name: str = "cqs"
     user: str = ""
     password_file: str = ""
+    tls_ca: str = ""
+    tls_cert: str = ""
 
     @property
     def hosts_and_port(self) -> tuple[tuple[str, ...], int]:
@@ -125,7 +128,7 @@ class Keyspace:
             "spark.cassandra.input.consistency.level": "LOCAL_QUORUM",
         }
         if self.user:
-            asked |= {"spark.cassandra.auth.username": self.user, "spark.cassandra.auth.password": self._password()}
+            asked |= {"spark.cassandra.auth.username": self.user, "spark.cassandra.auth.password": self.read_password()}
         return asked
 
     def refuse_unreachable(self) -> None:
@@ -141,7 +144,18 @@ class Keyspace:
                 return
         raise NoStore(f"Cassandra can't be reached at {self.place} ({', '.join(failed)}): --cassandra names its nodes.")
 
-    def _password(self) -> str:
+    def build_tls_context(self) -> ssl.SSLContext | None:
+        """It demands that a node's certificate names its address. Raises NoStore."""
+        try:
+            context = ssl.create_default_context(cafile=self.tls_ca) if self.tls_ca else None
+            if context and self.tls_cert:
+                context.load_cert_chain(self.tls_cert, password="")
+        except OSError as error:
+            raise NoStore(f"--cassandra-tls-ca or --cassandra-tls-cert can't be read as PEM: {error}.") from error
+        return context
+
+    def read_password(self) -> str:
+        """Raises NoStore."""
         try:
             return read_text(Path(self.password_file)).strip() if self.password_file else ""
         except UnreadableText as error:
@@ -156,7 +170,11 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
     """All messages of the keyspace, except those of purged or deleted queues, which are only waiting to be swept.
     Raises NoStore."""
     messages = _table(spark, keyspace, "messages")
-    for found in _table(spark, keyspace, "meta").where("name = 'schema_version'").collect():
+    try:
+        versions = _table(spark, keyspace, "meta").where("name = 'schema_version'").collect()
+    except (Py4JJavaError, PySparkException) as error:
+        raise NoStore(_describe_error(keyspace, str(error))) from error
+    for found in versions:
         check_version(f"Keyspace {keyspace.name} at {keyspace.place}", found["value"], SHARED_VERSIONS)
     living = _table(spark, keyspace, "queues").select(
         "uid",
@@ -205,6 +223,8 @@ def _describe_error(keyspace: Keyspace, text: str) -> str:
     """One sentence. (Spark 4 no longer has the connector's own exception for a missing keyspace.)"""
     if "DATA_SOURCE_NOT_FOUND" in text:
         return f"This session can't read Cassandra: give it {PACKAGE} by --packages."
+    if "Guardrail allow_filtering" in text:
+        return "Cassandra forbids ALLOW FILTERING, which Spark's connector needs: add --cassandra-reader driver."
     if "NoSuchNamespace" in text or "NoSuchTable" in text:
         return f"Keyspace {keyspace.name} at {keyspace.place} has no CQS tables: was `cqs schema apply` run there?"
     lines = text.strip().splitlines()

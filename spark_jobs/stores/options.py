@@ -7,8 +7,10 @@ import argparse
 from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.checks.loss import ALWAYS_STORED_MS
+from spark_jobs.common.errors import NoStore
 from spark_jobs.common.session import is_submitted
 from spark_jobs.stores.cassandra import Keyspace, connector_settings, read_cassandra
+from spark_jobs.stores.cassandra_slices import read_in_slices
 from spark_jobs.stores.postgres import Schema, read_postgres
 from spark_jobs.stores.sqlite import find_database, read_sqlite
 
@@ -34,22 +36,45 @@ def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool =
     parser.add_argument("--postgres-schema", default="cqs", metavar="NAME", help="schema of the pair (default: cqs)")
     parser.add_argument("--cassandra-user", default="", metavar="USER", help="user name for Cassandra")
     parser.add_argument("--cassandra-password-file", default="", metavar="FILE", help="file that contains the password")
+    parser.add_argument(
+        "--cassandra-reader",
+        choices=("connector", "driver"),
+        default="connector",
+        help="Spark's connector (default), or Python's driver, which keeps within guardrails and tombstone limits",
+    )
+    parser.add_argument("--cassandra-tls-ca", default="", metavar="FILE", help="for the driver: use TLS, with this CA")
+    parser.add_argument("--cassandra-tls-cert", default="", metavar="FILE", help="its client certificate and key (PEM)")
 
 
 def store_settings(options: argparse.Namespace) -> dict[str, str]:
     """Settings that the session needs for it from its start. Raises NoConnector."""
-    return connector_settings() if options.cassandra and not is_submitted() else {}
+    has_connector = options.cassandra and options.cassandra_reader == "connector"
+    return connector_settings() if has_connector and not is_submitted() else {}
 
 
 def to_keyspace(options: argparse.Namespace) -> Keyspace:
     """The keyspace that the options name."""
-    return Keyspace(options.cassandra, options.keyspace, options.cassandra_user, options.cassandra_password_file)
+    return Keyspace(
+        options.cassandra,
+        options.keyspace,
+        options.cassandra_user,
+        options.cassandra_password_file,
+        options.cassandra_tls_ca,
+        options.cassandra_tls_cert,
+    )
 
 
 def check_store(options: argparse.Namespace, *, is_running: bool = False) -> None:
     """What can be said before Spark has started, which takes a while: a database that is missing or in use, a Cassandra
     that nothing reaches. Raises NoStore, StoreInUse."""
+    if options.cassandra_reader == "driver" and not options.cassandra:
+        raise NoStore("--cassandra-reader goes with --cassandra.")
+    if options.cassandra_tls_ca and options.cassandra_reader != "driver":
+        raise NoStore("--cassandra-tls-ca goes with --cassandra-reader driver; the connector has options of its own.")
+    if options.cassandra_tls_cert and not options.cassandra_tls_ca:
+        raise NoStore("--cassandra-tls-cert goes with --cassandra-tls-ca.")
     if options.cassandra:
+        to_keyspace(options).build_tls_context()
         to_keyspace(options).refuse_unreachable()
     elif options.postgres is not None:
         Schema(options.postgres, options.postgres_schema).check(is_running=is_running)
@@ -70,7 +95,8 @@ def read_store(
     """What is stored; None when no store was named. `is_running`: servers may be using it. Raises NoStore,
     StoreInUse."""
     if options.cassandra:
-        return read_cassandra(spark, to_keyspace(options))
+        read = read_in_slices if options.cassandra_reader == "driver" else read_cassandra
+        return read(spark, to_keyspace(options))
     if options.postgres:
         return read_postgres(spark, Schema(options.postgres, options.postgres_schema), is_running=is_running)
     return read_sqlite(spark, data_dir, is_running=is_running) if data_dir else None
