@@ -24,6 +24,7 @@ PARTS = {
     "backends": r"contract/|property/",
     "lowest-versions": r"versions/.*lowest",
     "spark-versions": r"versions/test_spark",
+    "cassandra-versions": r"versions/test_cassandra",
     "newest-versions": r"versions/",
     "rest": r"",
 }

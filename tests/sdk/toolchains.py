@@ -139,6 +139,12 @@ def actionlint_program() -> Path:
 
 
 @cache
+def java_11_folder() -> Path:
+    """Returns the conda environment with bin/java."""
+    return _fetch_conda(ROOT / "tests/versions/java-11.txt", BUILD / "java-11")
+
+
+@cache
 def helm_folder() -> Path:
     """Returns the conda environment with bin/helm."""
     return _fetch_conda(HELM_TOOLS / "packages.txt", BUILD / "helm")
