@@ -7,7 +7,7 @@ import os
 from dataclasses import replace
 
 from cqs.store.cassandra import Options
-from deploy.cluster.guardrails import PASSWORD, PASSWORD_FILE, ROLE
+from deploy.cluster.guardrails import LOGIN_FLAGS, PASSWORD, ROLE, SUPERUSER
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Node, Ring, Tuning
@@ -30,10 +30,15 @@ def options_of(ring: Ring, keyspace: str = "cqs") -> Options:
     return replace(options, user=ROLE, password=PASSWORD) if ring.tuning.has_login else options
 
 
+def as_superuser(options: Options) -> Options:
+    """No guardrail binds these: for what a test does behind the store's back."""
+    return replace(options, user=SUPERUSER, password=SUPERUSER) if options.user else options
+
+
 def to_login_flags(options: Options) -> list[str]:
     """Returns the arguments with which a command or a Spark job logs in to a guarded ring; none for another ring."""
     is_guarded = (options.user, options.password) == (ROLE, PASSWORD)
-    return ["--cassandra-user", ROLE, "--cassandra-password-file", str(PASSWORD_FILE)] if is_guarded else []
+    return list(LOGIN_FLAGS) if is_guarded else []
 
 
 def to_flags(options: Options) -> list[str]:

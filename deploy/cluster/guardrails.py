@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 
+from cqs.util.plural import counted
 from deploy.cluster.jars import IS_VERSION_4, SERVICES
 
 ROLE = "cqs"
 PASSWORD_FILE = SERVICES / "password.txt"
 PASSWORD = PASSWORD_FILE.read_text().strip()
+LOGIN_FLAGS = ("--cassandra-user", ROLE, "--cassandra-password-file", str(PASSWORD_FILE))
 SUPERUSER = "cassandra"
 """Also its password."""
 
@@ -37,14 +39,21 @@ STATEMENTS = (
     "write_consistency_levels_disallowed: [ANY, ONE, LOCAL_ONE]",
     *(() if IS_VERSION_4 else ("column_value_size_fail_threshold: 5MiB", "partition_size_warn_threshold: 100MiB")),
 )
-TIMESTAMPS = () if IS_VERSION_4 else ("maximum_timestamp_fail_threshold: 1h", "minimum_timestamp_fail_threshold: 30d")
+TIMESTAMPS = () if IS_VERSION_4 else ("maximum_timestamp_fail_threshold: 1h", "minimum_timestamp_fail_threshold: 2d")
 
+_SHOWN_LINES, _SHOWN_CHARACTERS = 10, 400
 _COMPLAINT = re.compile(
     r"^\S+ +(?:\S+ )?(?:WARN|ERROR) .*"
     r"(?:guardrail|tombstone|batch for|unlogged batch|large partition|oversized mutation|aggregation query"
     r"|prepared statement|expiration date|SELECT ).*",
     re.IGNORECASE | re.MULTILINE,
 )
+
+
+def describe_complaints(lines: list[str]) -> str:
+    """Their number, and the first few."""
+    shown = [line[:_SHOWN_CHARACTERS] for line in lines[:_SHOWN_LINES]]
+    return "\n  ".join([f"Cassandra's log has {counted(len(lines), 'warning')} about our statements:", *shown])
 
 
 def find_complaints(log: str) -> list[str]:

@@ -1,4 +1,5 @@
 """`make soak`: a long mixed load with faults on a real cluster, judged as a drill and audited by Spark.
+Cassandra has stock thresholds, guardrails and a role for one keyspace, and must log no warning about our statements.
 
 python -m tests.soak --minutes 5 --plot build/soak.svg
 python -m tests.soak -- --redis-memory 64MB          what follows -- goes to each `cqs serve`
@@ -16,7 +17,8 @@ from pathlib import Path
 
 from benchmarks.running import stop_on_signals
 from benchmarks.shards import plot
-from tests.cassandra_server import Ring
+from deploy.cluster.guardrails import LOGIN_FLAGS, describe_complaints
+from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import Drill
 from tests.drills.faults import nothing
 from tests.drills.history import BATCH
@@ -58,6 +60,7 @@ async def perform(ring: Ring, options: argparse.Namespace) -> list[str]:
     result = Result(RULES, True, options.seed, run, judge(run.history, RULES.settle_s), time.monotonic() - began_s)
     print(result, flush=True)
     store = ["--cassandra", f"{ring.contact_points[0]}:{ring.port}", "--keyspace", place.options().keyspace]
+    store += [*LOGIN_FLAGS, "--cassandra-reader", "driver"]
     audit = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "spark_jobs", *journals, *store, "--all-nodes", "--output", options.output / "audit"
     )
@@ -99,8 +102,14 @@ def main() -> int:
     for folder in (options.output, options.plot.parent):
         folder.mkdir(parents=True, exist_ok=True)
     print("starting three Cassandra nodes, two Redis servers and two API nodes", flush=True)
-    with Ring(RING_OF[RULES.kind]) as ring:
-        wrong = asyncio.run(perform(ring, options))
+    with Ring(RING_OF[RULES.kind], Tuning(is_foreign=True)) as ring:
+        try:
+            wrong = asyncio.run(perform(ring, options))
+        finally:
+            for node in ring.nodes:
+                (options.output / f"cassandra-{node.address}.log").write_text(node.read_log())
+        if warnings := ring.read_warnings():
+            wrong.append(describe_complaints(warnings))
     print(*(f"WRONG: {problem}" for problem in wrong), "the soak failed" if wrong else "the soak passed", sep="\n")
     return int(bool(wrong))
 

@@ -238,7 +238,7 @@ def test_journal_without_a_send_is_told(shared_session: None, tmp_path: Path, ca
 def test_cluster_of_an_audit_is_not_started_for_nothing(
     monkeypatch: pytest.MonkeyPatch, given: list[str], code: int
 ) -> None:
-    monkeypatch.setattr(cluster_audit, "Ring", lambda: pytest.fail("Cassandra was started"))
+    monkeypatch.setattr(cluster_audit, "Ring", lambda **_: pytest.fail("Cassandra was started"))
 
     with pytest.raises(SystemExit) as ended:
         cluster_audit.main(given)
