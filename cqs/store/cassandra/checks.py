@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
+from cqs.store.cassandra.driver.names import resolve_hosts
 from cqs.store.cassandra.dry_run import Objection, Verdict, try_statements
 from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
 from cqs.store.repair_status import RepairStatus
@@ -40,7 +43,12 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
             error(part, reason, to_do if "refused" in reason else f"{to_do}, or whether it has TLS (cassandra_tls)")
         ]
     repairs = [assess_repair(found.repair, options, clock.now_ms())] if found.repair else []
-    return assess_cluster(part, options, found) + repairs + await _check_statements(options, clock, found)
+    unknown = [
+        warning(f"cassandra {host}", "there is no such host", "correct its name in the setting cassandra")
+        for host in options.hosts
+        if not await asyncio.to_thread(resolve_hosts, replace(options, hosts=(host,)))
+    ]
+    return unknown + assess_cluster(part, options, found) + repairs + await _check_statements(options, clock, found)
 
 
 async def _check_statements(options: Options, clock: Clock, found: ProbeResult) -> list[Finding]:
@@ -49,6 +57,7 @@ async def _check_statements(options: Options, clock: Clock, found: ProbeResult) 
     if found.schema_problem or found.unread or is_elsewhere:
         return [warning("guardrails", untried, "correct the error about Cassandra, and run cqs doctor again")]
     is_global = len((found.replication or {}).keys() - {"class"}) > 1
+    options = replace(options, datacenter=_choose_datacenter(options, found))
     try:
         objections = await try_statements(options, clock, has_topics=found.has_topics, is_global=is_global)
     except StoreUnavailable as failure:
@@ -209,7 +218,7 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
         )
         return
     nodes = Counter(node.datacenter for node in found.nodes if node.datacenter)
-    mine = options.datacenter or next(iter(nodes), "")
+    mine = _choose_datacenter(options, found)
     if mine in nodes and mine not in copies:
         yield error(
             part,
@@ -218,6 +227,12 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
         )
     for name, count in copies.items():
         yield from _copies(f"{part}, data centre {name}", count, nodes[name], found.nodes)
+
+
+def _choose_datacenter(options: Options, found: ProbeResult) -> str:
+    """The one that is set, or else one with replicas, or else any."""
+    known = [node.datacenter for node in found.nodes if node.datacenter]
+    return options.datacenter or max(known, key=(found.replication or {}).__contains__, default="")
 
 
 def _to_read(options: Options, found: ProbeResult) -> str:
