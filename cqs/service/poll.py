@@ -8,6 +8,7 @@ queue.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
@@ -186,21 +187,20 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
 async def _take_turns(
     engine: Engine, queue: Queue, take: TakeRequest, first: Taken, count: int
 ) -> tuple[Taken, dict[int, int]]:
-    """Repeats a take until it finds nothing, or dead letters. Returns the last with the messages of all, and
-    `Polled.turns`."""
-    read_path, last, received = engine.coherence.read_path, first, list(first.received)
-    turns = {one.address: 0 for one in received}
-    for turn in range(1, count):
-        if last.dead or not last.received:
-            break
-        taken = await read_path.take(queue, take, is_cache_only=True)
-        if isinstance(taken, FromStore):
-            break
-        last = taken
-        for one in taken.received:
-            received.append(one)
-            turns[one.address] = turn
-    return msgspec.structs.replace(last, received=received), turns
+    """Repeats a take until it finds nothing, or dead letters; a remote cache gets all repeats in one round trip.
+    Returns all as one take, and `Polled.turns`. If a message was taken twice, its first lease is over or lost."""
+    repeat, takes = partial(engine.coherence.read_path.take, queue, take, is_cache_only=True), [first]
+    if engine.tuning.is_local:
+        while len(takes) < count and takes[-1].received and not takes[-1].dead:
+            if isinstance(taken := await repeat(), FromStore):
+                break
+            takes.append(taken)
+    elif first.received and not first.dead:
+        takes += [one for one in await asyncio.gather(*[repeat() for _ in range(1, count)]) if isinstance(one, Taken)]
+    turns = {one.address: turn for turn, some in enumerate(takes) for one in some.received}
+    received = [one for turn, some in enumerate(takes) for one in some.received if turns[one.address] == turn]
+    dead = {one.address: one for some in takes for one in some.dead}
+    return msgspec.structs.replace(takes[-1], received=received, dead=list(dead.values())), turns
 
 
 async def _pop_shard(

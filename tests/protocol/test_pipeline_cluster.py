@@ -100,3 +100,35 @@ async def test_a_fifo_send_that_waits_for_its_id_holds_up_no_other():
     assert retry.reply is None
     await town.store.release(queue, [address])
     assert await list_codes([retry, *rest]) == [""] * 3
+
+
+async def test_concurrent_fifo_calls_share_their_requests_and_never_a_group():
+    town, node, _, queue = await two_nodes("q.fifo", is_fifo=True, is_content_dedup=True)
+    site = Site().serve(node)
+    await list_codes([site.send(queue.name, "a1", MessageGroupId="a")])
+    with mock.patch.object(town.cache, "put", wraps=town.cache.put) as put:
+        await list_codes([site.send(queue.name, one, MessageGroupId=one[0]) for one in ("a2", "b1", "b2", "c1")])
+    with mock.patch.object(town.store, "lease", wraps=town.store.lease) as lease:
+        await list_codes(receives := [site.offer("ReceiveMessage", queue.name) for _ in range(4)])
+
+    assert [one.bodies for one in receives] == [["a1"], ["b1"], ["c1"], []]
+    assert (put.call_count, lease.call_count) == (1, 1)
+
+
+async def test_a_message_that_is_taken_again_within_a_poll_is_delivered_once_with_its_last_lease():
+    town, node, _, queue = await two_nodes("q.fifo", is_fifo=True, is_content_dedup=True)
+    site, take, takes = Site().serve(node), town.cache.take, []
+    await list_codes([site.send(queue.name, "a", MessageGroupId="a")])
+
+    async def lose_the_first_lease(shard, request):
+        takes.append(await take(shard, request))
+        if len(takes) == 1:
+            await town.cache.give_back(shard, [one.ticket for one in takes[0].received])
+        return takes[-1]
+
+    with mock.patch.object(town.cache, "take", lose_the_first_lease):
+        await list_codes(receives := [site.offer("ReceiveMessage", queue.name) for _ in range(2)])
+
+    assert [one.bodies for one in receives] == [["a"], []]
+    handle = receives[0].output["Messages"][0]["ReceiptHandle"]
+    assert await list_codes([site.offer("DeleteMessage", queue.name, ReceiptHandle=handle)]) == [""]

@@ -16,8 +16,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import cast
 
+from cqs.cache.interface import Entry
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
@@ -36,6 +38,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import LocalStore, Store
+from cqs.util.coalescer import Coalescer
 
 STORED = (
     "The message was stored, but it is not certain that it can be received. Sending it again may cause a duplicate."
@@ -60,6 +63,9 @@ class WritePath:
     marks: DirtyMarks
     idle: IdleQueues
     updates: CacheUpdates
+
+    def __post_init__(self) -> None:
+        self._puts = Coalescer()
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
         """Addresses for new messages: in the common row while the cache serves the queue (`cqs.ids`). Raises
@@ -108,10 +114,23 @@ class WritePath:
         for queue, messages in parts:
             self.listener.sent(queue, messages)
         for (queue, messages), epoch in zip(parts, epochs, strict=True):
-            is_ready = await self.updates.put(queue, self.entries.build_new(queue, messages), epoch)
+            put = self._put_together if queue.settings.is_fifo and not self.cluster.is_standalone else self.updates.put
+            is_ready = await put(queue, self.entries.build_new(queue, messages), epoch)
             if not self.cluster.is_standalone and (not is_ready or self.registry_sync.is_stale(queue.key)):
                 with after_a_write(STORED):
                     await self.registry_sync.check_not_purged(queue)
+
+    async def _put_together(self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch) -> bool:
+        """As `CacheUpdates.put`. A cluster's FIFO sends claim their ids one by one, but those that the store confirms
+        together share a call to the cache."""
+
+        def put(joined: Sequence[tuple[Entry, ObservedEpoch]]) -> Awaitable[bool]:
+            oldest = min((observed for _, observed in joined), key=attrgetter("at_s"))
+            return self.updates.put(queue, sorted((entry for entry, _ in joined), key=attrgetter("sequence")), oldest)
+
+        key = queue.storage_id, queue.version, epoch.epoch
+        is_ready, _ = await self._puts.call(key, [(entry, epoch) for entry in entries], put)
+        return is_ready
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> Queue:
         """`delete_all` with one part, whose error it raises."""
