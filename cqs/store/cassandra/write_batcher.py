@@ -171,6 +171,10 @@ class WriteBatcher:
 
 async def together(writes: Iterable[Coroutine[object, object, None]]) -> None:
     """Runs all of them concurrently and waits for all. Raises StoreUnavailable only when each of them did."""
+    writes = list(writes)
+    if len(writes) == 1:
+        await writes[0]
+        return
     results = await asyncio.gather(*writes, return_exceptions=True)
     errors = [result for result in results if isinstance(result, BaseException)]
     if not errors:
