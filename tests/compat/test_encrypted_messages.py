@@ -18,8 +18,9 @@ def release(tmp_path_factory):
     return export("a26f77d3", tmp_path_factory.mktemp("release"))
 
 
-def test_recorded_messages_and_their_deduplication_are_read(tmp_path):
-    expected = copy_sample(SAMPLES / "format-6", tmp_path)
+@pytest.mark.parametrize("name", ["format-6", "e94bc4af"])
+def test_recorded_messages_and_their_deduplication_are_read(name, tmp_path):
+    expected = copy_sample(SAMPLES / name, tmp_path)
 
     with Server(tmp_path, {"master_key": MASTER_KEY}, now_ms=expected["stopped_ms"] + 1_000) as server:
         assert send(server, "jobs.fifo", f"{MARK} fifo", MessageGroupId="g") == expected["fifo_id"]

@@ -60,8 +60,9 @@ def check_rotation(directory, settings, receiver, expected):
 
 
 @pytest.mark.slow
-def test_stored_secrets_are_used(tmp_path):
-    expected = copy_sample(TOPICS / "sealed-5", tmp_path)
+@pytest.mark.parametrize("name", ["sealed-5", "sealed-e94bc4af"])
+def test_stored_secrets_are_used(name, tmp_path):
+    expected = copy_sample(TOPICS / name, tmp_path)
     assert not find_secrets(read_file(tmp_path))
 
     with Receiver(host=HOST, port=PORT) as receiver, Server(tmp_path, {}) as server:

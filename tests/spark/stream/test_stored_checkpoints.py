@@ -7,7 +7,9 @@ from tests.compat.test_stored_data import restrict
 from tests.spark.streams import run
 
 
-@pytest.mark.parametrize("release", ["f086ad4", pytest.param("version-2", marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "release", ["f086ad4", *(pytest.param(name, marks=pytest.mark.extended) for name in ("version-2", "e94bc4af"))]
+)
 def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
     expected = copy_stream(release, tmp_path)
     for read in (tmp_path / "journal").glob("node-[ab].*"):
