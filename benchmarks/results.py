@@ -159,8 +159,7 @@ def save(run: Run, path: Path) -> None:
 
 def of_servers() -> list[Path]:
     """Returns the files of `benchmarks.plan` in the order they were written, the newest last."""
-    others = ("calls", "hint", "overload", "pools-", "shards-", "topics", "spark-", "journal", "auth", "zero-hop")
-    found = [path for path in FOLDER.glob("*.json") if not path.name.startswith((*others, "backlog", "replicated"))]
+    found = [path for path in FOLDER.glob("*.json") if "servers" in msgspec.json.decode(path.read_bytes())]
     return sorted(found, key=lambda path: msgspec.json.decode(path.read_bytes(), type=Run).started)
 
 

@@ -1,0 +1,126 @@
+"""The CPU that a message costs a cluster's node, Redis and Cassandra, under a thin, a busy, a batched and a FIFO load.
+
+    python -m benchmarks.cluster_cost
+    python -m benchmarks.cluster_cost --against ../release      # a checkout, measured in alternating rounds
+
+Each caller sends messages of 1 KiB, receives as many, and deletes them. A source tree has one node, one Redis server
+and a keyspace; the trees share one Cassandra node. What each process uses at rest is measured too, and subtracted.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from statistics import mean, median
+from typing import NamedTuple
+
+from benchmarks import downloads, proc, table
+from benchmarks.fleet import say
+from benchmarks.generator import run_load
+from benchmarks.running import free_port, stop_on_signals
+from benchmarks.scaling import SETTLE_S, Figures
+from deploy.cluster.api_node import ApiNode
+from deploy.cluster.redis_process import RedisProcess
+from deploy.cluster.ring import Ring, Tuning
+
+LOADS = {
+    "thin": ("-queues=10", "-clients=40"),
+    "busy": ("-clients=128",),
+    "batched": ("-clients=32", "-batch=10"),
+    "FIFO": ("-clients=40", "-fifo-groups=1000", "-wait=1"),
+}
+REST_S = 5.0
+
+
+class Deployment(NamedTuple):
+    """The address of a node, and the ids of the processes that serve it, by their column's title."""
+
+    endpoint: str
+    pids: Mapping[str, int]
+
+    def read_cpu_s(self) -> Figures:
+        return {part: proc.usage([pid]).cpu_s for part, pid in self.pids.items()}
+
+
+@contextmanager
+def deploy(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
+    """Runs a node with the code in `tree`, on a keyspace that this code has made. Raises ApiFailed."""
+    environment = {"PYTHONPATH": str(tree.resolve()), "PYTHONSAFEPATH": "1"}
+    flags = ["--cassandra", ring.nodes[0].address, "--cassandra-port", str(ring.port), "--cassandra-keyspace", name]
+    command = [sys.executable, "-m", "cqs", "schema", "apply", *flags]
+    subprocess.run(command, env=os.environ | environment, stdout=subprocess.DEVNULL, check=True)
+    with RedisProcess() as redis:
+        node = ApiNode(name, ring.folder / name, free_port(), [*flags, "--redis", redis.url])
+        node.environment = environment
+        try:
+            node.start()
+            yield Deployment(node.endpoint, {"node": node.pid, "Redis": redis.pid, "Cassandra": ring.nodes[0].pid})
+        finally:
+            node.kill()
+
+
+def measure_rest(deployment: Deployment) -> Figures:
+    """Returns the cores that each process uses without a load."""
+    time.sleep(SETTLE_S)
+    start = deployment.read_cpu_s()
+    time.sleep(REST_S)
+    return {part: (cpu_s - start[part]) / REST_S for part, cpu_s in deployment.read_cpu_s().items()}
+
+
+def measure(deployment: Deployment, load: str, seconds: float, rest: Figures) -> Figures:
+    """Measures one window. Raises LoadFailed, or AssertionError if a call failed or a message came twice."""
+    command = [str(downloads.load_generator()), f"-endpoint={deployment.endpoint}", *LOADS[load]]
+    command += ["-sign", f"-warmup={SETTLE_S}s", f"-duration={seconds}s"]
+    result, start, end = run_load(command, lambda _: deployment.read_cpu_s())
+    assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
+    rate = mean(result.calls[call].messages_per_s for call in ("send", "receive", "delete"))
+    cores = {part: (end[part] - start[part]) / result.seconds - rest.get(part, 0) for part in start}
+    return {"messages/s": rate} | {f"{part} µs": 1e6 * used / rate for part, used in cores.items()}
+
+
+def summarize(load: str, own: Sequence[Figures], other: Sequence[Figures] = ()) -> table.Row:
+    """Returns the medians of the rounds, and those of their ratios to the other tree's."""
+    row: table.Row = {"load": load, **{title: round(median(one[title] for one in own)) for title in own[0]}}
+    for title in own[0] if other else ():
+        row[f"{title}, ratio"] = round(median(a[title] / b[title] for a, b in zip(own, other, strict=True)), 2)
+    return row
+
+
+def main() -> None:
+    stop_on_signals()
+    parser = table.build_parser("cluster_cost", __doc__)
+    parser.add_argument("--against", type=Path, metavar="FOLDER", help="a checkout to compare with")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=list(LOADS))
+    parser.add_argument("--seconds", type=float, default=5.0, help="of a window (default: %(default)s)")
+    parser.add_argument("--warm-up", type=float, default=60.0, help="seconds of it (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    if min(options.seconds, options.warm_up, options.rounds) <= 0:
+        parser.error("give seconds, a warm-up and rounds above 0")
+    if options.against and not (options.against / "cqs/__init__.py").exists():
+        parser.error(f"{options.against} is no checkout of CQS")
+    trees = {"own": downloads.ROOT} | ({"other": options.against} if options.against else {})
+    rounds: dict[str, dict[str, list[Figures]]] = {load: {name: [] for name in trees} for load in options.loads}
+    with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
+        deployments = {name: stack.enter_context(deploy(ring, name, tree)) for name, tree in trees.items()}
+        for load in rounds:
+            measure(deployments["own"], load, options.warm_up / len(rounds), {})
+        rests = {name: measure_rest(one) for name, one in deployments.items()}
+        least = min(rest["Cassandra"] for rest in rests.values())  # One process serves both trees.
+        say(f"cores at rest: {rests}")
+        for number in range(options.rounds):
+            for load, by_tree in rounds.items():
+                for name in reversed(trees) if number % 2 else trees:
+                    found = measure(deployments[name], load, options.seconds, rests[name] | {"Cassandra": least})
+                    by_tree[name].append(found)
+                    say(f"{load}, {name}: " + ", ".join(f"{one:,.0f} {title}" for title, one in found.items()))
+    table.save(parser, [summarize(load, *by_tree.values()) for load, by_tree in rounds.items()])
+
+
+if __name__ == "__main__":
+    main()
