@@ -373,6 +373,10 @@ class QueueCache(Protocol):
         """Shards that have work for `reveal` now. Each is leased for VESTING_LEASE_MS, so that another node takes over
         if this one dies."""
 
+    async def vesting_wait_ms(self) -> int | None:
+        """How long `vesting` will find nothing unless new work comes, by the cache's own clock; None = for ever. It
+        may be too short, since work may have been cancelled; so it costs less than `next_vesting_ms`."""
+
     async def next_vesting_ms(self) -> int | None:
         """When the next shard will have work; None = never, as far as the cache knows."""
 

@@ -184,6 +184,13 @@ class RoutedCache:
                 await server.cache.drop(found)
         return shards
 
+    async def vesting_wait_ms(self) -> int | None:
+        async def ask(server: CacheServer) -> int | None:
+            return await server.cache.vesting_wait_ms()
+
+        waits = await _gather_reached(map(ask, self._list_serving()))
+        return min((wait for wait in waits if wait is not None), default=None)
+
     async def next_vesting_ms(self) -> int | None:
         times = await _gather_reached(server.cache.next_vesting_ms() for server in self._list_serving())
         return min((time for time in times if time is not None), default=None)

@@ -211,6 +211,10 @@ class MemoryCache:
     async def vesting(self, limit: int) -> list[Shard]:
         return self._vesting.take(self._clock.now_ms(), limit)
 
+    async def vesting_wait_ms(self) -> int | None:
+        next_ms = self._vesting.next_ms()
+        return None if next_ms is None else max(0, next_ms - self._clock.now_ms())
+
     async def next_vesting_ms(self) -> int | None:
         return self._vesting.next_ms()
 

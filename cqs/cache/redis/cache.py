@@ -13,7 +13,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import count
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from msgspec.structs import replace
 
@@ -70,7 +70,7 @@ _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE = map(load, ("begin_fill", "fill", "put",
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
-_CONFIGURE, _RESERVE, _POSTPONE = map(load, ("configure", "reserve", "postpone"))
+_VESTING_WAIT, _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("vesting_wait", "configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
 
 
@@ -135,24 +135,26 @@ class RedisCache:
         found something has not registered the node, so a waiting take that got none of it is repeated alone."""
         is_grouped = shard.is_fifo or request.pool_version
         if is_grouped or request.request_id or not request.visibility_ms:
-            return await self._take(shard, request)
+            return await self._take(shard, request, request.count_max)
         wanted = range(request.count_max)
         taken, start = await self._coalescer.call((shard, request), wanted, partial(self._take_all, shard, request))
+        if not start and len(taken.received) <= request.count_max:
+            return taken
         own = taken.received[start : start + request.count_max]
         if request.is_waiting and start and not own and (taken.received or taken.dead or taken.expired):
-            return await self._take(shard, request)
+            return await self._take(shard, request, request.count_max)
         return replace(taken, received=own, dead=[], expired=[]) if start else replace(taken, received=own)
 
     def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[int]) -> Awaitable[Taken]:
-        return self._take(shard, replace(request, count_max=len(wanted)))
+        return self._take(shard, request, len(wanted))
 
-    async def _take(self, shard: Shard, request: TakeRequest) -> Taken:
+    async def _take(self, shard: Shard, request: TakeRequest, count_max: int) -> Taken:
         request_id, replay_ms, slot = request.request_id.encode(), request.replay_ms, b""
         if not request_id:
             number = next(self._takes)
             request_id, replay_ms, slot = b"%x" % number, RETRY_REPLAY_MS, b"%b-%x" % (self._life, number % SLOTS)
         words = (
-            request.count_max,
+            count_max,
             request.visibility_ms,
             request.retention_ms,
             request.receive_count_max,
@@ -163,7 +165,7 @@ class RedisCache:
             int(request.is_waiting),
             request.pool_version,
         )
-        freed = 0 if request.visibility_ms else request.count_max
+        freed = 0 if request.visibility_ms else count_max
         revealed = 0
         for _ in range(LOOKS_MAX):
             try:
@@ -172,23 +174,24 @@ class RedisCache:
                 if not await self.server.regained():
                     raise
                 reply = await self._free(_TAKE, shard, freed, *words)
-            residency, is_over, is_unfinished, received_ms, received, dead, expired, due, *flags = cast(
-                "list[int]", reply
-            )
+            received_ms, *received = cast("list[Any]", reply)
+            if len(received) % 4 == 0:
+                return Taken(received=codec.decode_received(received, received_ms), revealed=revealed)
+            residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay = received.pop()
             revealed += due
             if not is_unfinished:
                 break
-        if cast(bytes, residency) == b"o":
+        if residency == b"o":
             return Taken(received=[], is_outdated=True)
         return Taken(
-            received=codec.decode_received(cast("list[bytes | None]", received), received_ms),
-            dead=codec.decode_received(cast("list[bytes | None]", dead), received_ms) if dead else [],
-            expired=[codec.decode_address(word) for word in cast("list[bytes]", expired)],
-            residency=codec.RESIDENCY[cast(bytes, residency)],
+            received=codec.decode_received(received, received_ms),
+            dead=codec.decode_received(dead, received_ms),
+            expired=list(map(codec.decode_address, expired)),
+            residency=codec.RESIDENCY[residency],
             is_over_limit=bool(is_over),
-            is_low=any(flags[:1]),
+            is_low=bool(is_low),
             revealed=revealed,
-            is_replay=bool(request.request_id) and any(flags[1:]),
+            is_replay=bool(request.request_id and is_replay),
         )
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
@@ -284,6 +287,9 @@ class RedisCache:
         names = await self.scripts.run_on_server(_VESTING, (), limit, VESTING_LEASE_MS)
         return [keys.parse_shard(name) for name in cast("list[bytes]", names)]
 
+    async def vesting_wait_ms(self) -> int | None:
+        return cast("int | None", await self.scripts.run_on_server(_VESTING_WAIT, ()))
+
     async def next_vesting_ms(self) -> int | None:
         time = await self.scripts.run_on_server(_NEXT_VESTING, (), LOOKS_MAX)
         return int(cast(bytes, time)) if time else None
@@ -332,4 +338,4 @@ class RedisCache:
 
 def _pages(items: Sequence[T], size: int = ENTRIES_MAX) -> list[Sequence[T]]:
     """Splits into at least one page, which may be empty."""
-    return [items[start : start + size] for start in range(0, len(items) or 1, size)]
+    return [items] if len(items) <= size else [items[start : start + size] for start in range(0, len(items), size)]

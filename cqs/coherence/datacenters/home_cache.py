@@ -153,6 +153,9 @@ class HomeCache:
     async def vesting(self, limit: int) -> list[Shard]:
         return await self._cache.vesting(limit)
 
+    async def vesting_wait_ms(self) -> int | None:
+        return await self._cache.vesting_wait_ms()
+
     async def next_vesting_ms(self) -> int | None:
         return await self._cache.next_vesting_ms()
 

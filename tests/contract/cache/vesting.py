@@ -14,6 +14,17 @@ class VestingRules:
         assert bench.is_near(await bench.cache.next_vesting_ms(), bench.now_ms() + RETENTION_MS)
         assert await bench.cache.vesting(10) == []
 
+    async def test_the_wait_lasts_until_the_first_work(self, bench: CacheBench) -> None:
+        assert await bench.cache.vesting_wait_ms() is None
+
+        await bench.put(1, delay_ms=2_000)
+        assert bench.is_near(await bench.cache.vesting_wait_ms(), 2_000)
+
+        await bench.advance(2_001)
+        assert await bench.cache.vesting_wait_ms() == 0
+        assert await bench.cache.vesting(10) == [bench.shard]
+        assert bench.is_near(await bench.cache.vesting_wait_ms(), VESTING_LEASE_MS)
+
     async def test_shard_has_work_when_a_lease_ends_or_a_delay_is_over(self, bench: CacheBench) -> None:
         await bench.put(1, delay_ms=5_000)
         assert bench.is_near(await bench.cache.next_vesting_ms(), bench.now_ms() + 5_000)

@@ -12,7 +12,7 @@ from cqs.cache.redis.script import Script
 NAMES = (
     "state", "begin_fill", "begin_top_up", "fill", "drop",
     "put", "take", "find_ready", "hide", "fence", "release", "remove",
-    "reveal", "redelay", "vesting", "next_vesting", "forward_wakeup",
+    "reveal", "redelay", "vesting", "vesting_wait", "next_vesting", "forward_wakeup",
     "scan", "browse", "lookup", "removed", "survey",
     "configure", "reserve", "postpone", "backlogs", "scan_zones",
 )  # fmt: skip

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- A page of a pool's tenants or zones, by name. Changes nothing.
 -- Keys: state, and the pool's.
 -- ARGV: prefix of the paths, after, limit, is_zone 1|0, how many of a tenant's zones to look at for its oldest message.

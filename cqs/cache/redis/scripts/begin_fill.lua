@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- absent -> initializing, with a new epoch. From then on each page renews the shard's life by the fill lease: if the
 -- filler dies, the shard is absent again and another node fills it. Leftovers of an earlier life of the server are
 -- deleted. Receive numbers start at the milliseconds since 2020, shifted, or above those of a recently dropped shard:

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Gives a ready, partial shard to one top-up.
 -- Keys: state, pending.
 -- ARGV: token. Returns {start, count, notes} of the overflow, or nothing.

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- A page of the messages in one state, at a cost that does not depend on the shard's size: ready messages in line
 -- order, the others by when they become visible. Changes nothing.
 -- Keys: state, meta, hidden, due; ready: list, late, parked or (FIFO, pool) ages.

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Gives a pool newer settings. Tenants whose own limits changed line up anew, and the first zones with messages in flight
 -- are offered again.
 -- Keys: state, and the pool's.

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Makes the shard absent. Receive numbers of its next life start above its own. Kept answers become void by themselves:
 -- their leases are gone.
 -- Keys: all of the shard, cqs:vesting, cqs:number.

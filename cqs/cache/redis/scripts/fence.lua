@@ -3,10 +3,20 @@
 -- Keys: state, meta, hidden, due, cqs:vesting.
 -- ARGV: hold_ms, then address and receive number of each. Returns done|gone|stale for each, or nothing when absent.
 
+local core = call('HGET', KEYS[1], 'core')
+local function try_fast_path()
+  -- include: fast fast_fence
+end
+local reply = core and try_fast_path()
+if reply then
+  return reply
+end
+
+-- include: shard
 local hold = tonumber(ARGV[5])
 
 use(KEYS[1])
-local s = open()
+local s = core and open(core)
 if not s then
   return {}
 end

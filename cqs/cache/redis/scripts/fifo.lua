@@ -10,9 +10,6 @@
 -- Sequences have 61 bits and lose their last 8 in a score: groups first sent to within about the same microsecond may
 -- swap turns after a fill; the order within a group is exact, since it is that of text.
 
-local BACK = 4611686018427387904
-local STEP = 1024
-
 local function fifo_line(s)
   local line = {}
   local FIFO, LOCKS, BUSY = BASE .. 'fifo', BASE .. 'locks', BASE .. 'busy'

@@ -1,4 +1,4 @@
--- include: common tombstones entries transitions
+-- include: common shard tombstones entries transitions
 -- A page of entries read from the store: ready, delayed or, with an unexpired lease, in flight. The last page makes the
 -- shard ready and notifies every node, because nodes whose receives waited for an earlier life of the shard are not in
 -- its ears. Skips known and removed messages.

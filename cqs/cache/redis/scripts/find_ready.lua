@@ -1,4 +1,4 @@
--- include: common replays
+-- include: common shard replays
 -- The shards on which a take would do or report something. The others are treated as by a take that finds nothing:
 -- their life is extended, and a waiting request registers its node. An empty standard shard costs two reads.
 -- Keys: the state of each shard, and its meta, due, ears, attempt:ID and the line's.
@@ -40,7 +40,7 @@ for i = 1, #KEYS - 1 do
     found[#found + 1] = { i - 1, is_replay and 1 or 0 }
   else
     if is_waiting then
-      -- include: waiters
+      -- include: waiters listen
       listen(s)
     end
     close(s)

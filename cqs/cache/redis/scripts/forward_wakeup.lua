@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Passes wake-ups that the calling node has no use for on to the next node where receives wait. If nobody waits at the
 -- caller any more, it is not notified again until one of its receives comes back empty.
 -- Keys: state, ears.

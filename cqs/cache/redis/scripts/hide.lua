@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common shard transitions
 -- Changes when the newest lease of a message ends; a time not after now makes it ready at once. On a standard shard the
 -- newest lease may do so even after it expired. The take that issued it can't be replayed any more (mark).
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.

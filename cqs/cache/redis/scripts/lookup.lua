@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- What the shard holds for each message. Changes nothing.
 -- Keys: state, meta, hidden, due.
 -- ARGV: addresses. Returns for each {meta, lease or nil, due time or nil}, or {} when it is not here;

@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common shard transitions
 -- When the first shard has work. Corrects times that are too early, up to `limit` of them.
 -- Keys: cqs:vesting, and of each shard looked at state, due and the line's.
 -- ARGV: limit. Returns the time, '' = never.

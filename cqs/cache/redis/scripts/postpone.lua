@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Makes a message of a pool delayed: one in flight by its current lease or, with receive number 0, one that is not in
 -- flight, for at least as long as it was.
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.

@@ -1,16 +1,26 @@
--- include: common tombstones entries transitions
+-- include: common
 -- Adds messages: ready, delayed or, with an unexpired lease, in flight. Skips known and recently removed ones; later
 -- takes get higher numbers than all leases passed in.
 -- Keys: state, meta, hidden, due, body, tomb (read), the line's, cqs:vesting.
 -- ARGV: epoch ('' = any), window (0 = none), capacity (0 = none), then messages, see entries.lua. Returns the
 -- residency a|i|r; also a when the shard has another epoch.
 
+local state = call('HMGET', KEYS[1], 'epoch', 'top', 'bare', 'core')
+local core = state[4]
+local function try_fast_path()
+  -- include: fast fast_put
+end
+local reply = core and try_fast_path()
+if reply then
+  return reply
+end
+
+-- include: shard tombstones entries transitions
 local epoch, window, capacity = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
 window = capacity > 0 and math.min(window, capacity) or window
 
 use(KEYS[1])
-local state = call('HMGET', STATE, 'epoch', 'top', 'bare', 'core')
-local s = state[4] and open(state[4])
+local s = core and open(core)
 if not s or (epoch ~= '' and state[1] ~= epoch) then
   return 'a'
 end

@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common shard transitions
 -- Makes a page of the delayed messages visible at sent time + delay_ms. A first walk moves those that become visible
 -- sooner, earliest first; a second walk moves those that become visible later, latest first: so a take between two
 -- pages finds no visible message that was sent after one still hidden.

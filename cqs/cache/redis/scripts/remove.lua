@@ -1,4 +1,4 @@
--- include: common tombstones
+-- include: common
 -- Removes messages in any state, and leaves a tombstone for each, known or not. While the shard fills, all tombstones
 -- are kept; otherwise those past their time or beyond TOMBSTONES_MAX are swept now and then.
 -- A server that is short of memory keeps fewer. Until the others would have ended (`bare`), puts then keep no
@@ -6,10 +6,20 @@
 -- Keys: all of the shard but list and late.
 -- ARGV: capacity (0 = none), addresses. Returns how many were known.
 
-local SWEEP_EVERY_MS, TOMBSTONES_MIN = 16, 1000
+local core = call('HGET', KEYS[1], 'core')
+local function try_fast_path()
+  -- include: fast fast_remove
+end
+local reply = core and try_fast_path()
+if reply then
+  return reply
+end
+
+-- include: shard tombstones
+local TOMBSTONES_MIN = 1000
 
 use(KEYS[1])
-local s = open()
+local s = core and open(core)
 if not s then
   return 0
 end

@@ -1,4 +1,4 @@
--- include: common tombstones
+-- include: common shard tombstones
 -- The addresses that a tombstone keeps out. Changes nothing.
 -- Keys: state, tomb.
 -- ARGV: addresses.

@@ -6,8 +6,6 @@
 -- Each lasts REPLAYS_TURN_MS, far longer than an answer is valid. So leftovers of an idle shard or of a node that has
 -- ended disappear: a node keeps up to 256 answers of at most two kilobytes in each shard.
 
-local REPLAYS_TURN_MS = 30000
-
 local function begun_of(word)
   return tonumber(word or '') or 0
 end

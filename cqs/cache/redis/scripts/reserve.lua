@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Reserves, releases and looks up keys of a ready pool.
 -- Keys: state, keys, reserved, cqs:vesting.
 -- ARGV: how long a reservation lasts, then for each: key, address ('' = none), address to replace ('' = none). Returns

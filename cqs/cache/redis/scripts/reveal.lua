@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common shard transitions
 -- Due messages become ready, or are dropped when past their retention; then the oldest ready ones past it are dropped,
 -- too. Touches at most `limit` messages.
 -- Keys: all of the shard but tomb, cqs:vesting.

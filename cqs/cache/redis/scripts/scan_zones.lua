@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- A page of the items of a pool's sets. Changes nothing.
 -- Keys: state, ready, leased, delayed.
 -- ARGV: prefix of the paths, after, limit, then the states. Returns the items.

@@ -1,4 +1,4 @@
--- include: common
+-- include: common shard
 -- Residency a|i|r and epoch. Changes nothing.
 -- Keys: state.
 

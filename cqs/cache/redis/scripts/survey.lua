@@ -1,4 +1,4 @@
--- include: common transitions tombstones replays
+-- include: common shard transitions tombstones replays
 -- State and counts of shards. Also drops stale items, old tombstones and old replays, which nothing else drops in a
 -- shard where nothing is removed or taken any more, and tenants that have become idle by themselves; does not extend the
 -- life of an idle shard.

@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common
 -- ready -> in flight. The answer is kept, and replayed to the same request with its leases restarted, as long as all of
 -- them are current and unchanged. Messages past their retention are dropped; those received too often go in flight as
 -- dead. A FIFO shard with delayed messages first reveals what is due, and takes nothing if more may be.
@@ -10,11 +10,20 @@
 -- client's, and its answer has a key of its own.
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
--- Returns {residency (o = the shard's settings are outdated),
--- is_over_limit, is_unfinished, received_ms, received, dead, expired, revealed, 1 if is_low, 1 if is_replay}: for each
--- received or dead one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items
--- were in front.
+-- Returns received_ms, and address, meta, lease and body of each received message. If anything is unusual, one more
+-- element follows: {residency (o = the shard's settings are outdated), is_over_limit, is_unfinished, dead (as the
+-- received), expired addresses, revealed, is_low, is_replay}. Unfinished: too many stale items were in front.
 
+local core = call('HGET', KEYS[1], 'core')
+local function try_fast_path()
+  -- include: fast fast_take
+end
+local reply = core and try_fast_path()
+if reply then
+  return reply
+end
+
+-- include: shard transitions
 local DEAD_LEASE_MS, DEAD_BATCH_MAX, EXPIRED_BATCH_MAX = 30000, 100, 1000
 local LOW_WATER, REVEALED_MAX = 1000, 100
 local count_max, visibility, retention = tonumber(ARGV[5]), tonumber(ARGV[6]), tonumber(ARGV[7])
@@ -22,13 +31,14 @@ local receive_count_max, in_flight_max = tonumber(ARGV[8]), tonumber(ARGV[9])
 local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12], ARGV[13] == '1'
 
 use(KEYS[1])
-local s = open()
+local s = core and open(core)
 if not s then
-  return { 'a', 0, 0, now, {}, {}, {}, 0 }
+  return { now, { 'a', 0, 0, {}, {}, 0, 0, 0 } }
 end
 
-local function told(messages)
-  local words, addresses = {}, {}
+-- Appends the four words of each message.
+local function tell(words, messages)
+  local addresses = {}
   for i, m in ipairs(messages) do
     addresses[i] = m.address
   end
@@ -45,8 +55,13 @@ local function told(messages)
   return words
 end
 
-local function flag_low(received)
-  return s.check and (#received == 0 or call('HLEN', META) - call('ZCARD', DUE) < LOW_WATER) and 1 or nil
+local function make_reply(received_ms, received, is_over, is_unfinished, dead, expired, revealed, is_replay)
+  local words = tell({ received_ms }, received)
+  local is_low = s.check and (#received == 0 or call('HLEN', META) - call('ZCARD', DUE) < LOW_WATER) and 1 or 0
+  if not s.is_ready or is_over + is_unfinished + #dead + #expired + revealed + is_low + is_replay > 0 then
+    words[#words + 1] = { s.residency, is_over, is_unfinished, tell({}, dead), expired, revealed, is_low, is_replay }
+  end
+  return words
 end
 
 -- include: replays
@@ -95,7 +110,7 @@ end
 -- include: order
 local version = tonumber(ARGV[14])
 if s.is_pool ~= (version > 0) or (s.is_pool and version > line.pointers.version) then
-  return { 'o', 0, 0, now, {}, {}, {}, 0 }
+  return { now, { 'o', 0, 0, {}, {}, 0, 0, 0 } }
 end
 set_retention(s, line, retention)
 local again, received_ms = repeated()
@@ -104,7 +119,7 @@ if again then
     hide(s, m, now + visibility)
   end
   close(s)
-  return { s.residency, 0, 0, received_ms, told(again), {}, {}, 0, flag_low(again) or 0, 1 }
+  return make_reply(received_ms, again, 0, 0, {}, {}, 0, 1)
 end
 local due = {}
 if s.is_fifo and s.is_ready and s.delayed > 0 then
@@ -120,14 +135,14 @@ local room = math.min(count_max, in_flight_max - in_flight)
 local is_over = in_flight >= in_flight_max and #due < REVEALED_MAX and 1 or 0
 local function wait()
   if is_waiting and s.is_ready and s.heard ~= string.match(ARGV[4], '^%S+') then
-    -- include: waiters
+    -- include: waiters listen
     listen(s)
   end
 end
 if not s.is_ready or room <= 0 or #due == REVEALED_MAX then
   wait()
   close(s)
-  return { s.residency, is_over, 0, now, {}, {}, {}, #due, flag_low({}) }
+  return make_reply(now, {}, is_over, 0, {}, {}, #due, 0)
 end
 
 local received, dead, expired, leased = {}, {}, {}, {}
@@ -168,8 +183,7 @@ if #leased > 0 then
   write_leases(leased)
 end
 forget(expired)
-local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired, #due,
-  flag_low(received) }
+local answer = make_reply(now, received, is_over, is_unfinished, dead, expired, #due, 0)
 if ends == 0 then
   for _, m in ipairs(received) do
     line.unlock(m)

@@ -1,4 +1,4 @@
--- include: common transitions
+-- include: common shard transitions
 -- Shards that have work now, each leased for VESTING_LEASE_MS. A shard's time in the index may be too early: it is then
 -- corrected.
 -- Keys: cqs:vesting, and of each shard named there state, due and the line's.

@@ -8,25 +8,6 @@
 local EARS, CHANNEL = BASE .. 'ears', 'cqs:wake:'
 local NODE = string.match(ARGV[4], '^%S+')
 
--- Sets an expiry first: a server out of memory accepts other writes only after such a write.
-local function listen(s)
-  if s.heard == NODE then
-    return
-  end
-  call('PEXPIRE', STATE, math.max(1, s.expires - now))
-  if s.heard == '-' then
-    s.heard, s.is_changed = NODE, true
-    return
-  end
-  if s.heard ~= '+' then
-    call('ZADD', EARS, now, s.heard)
-    s.heard, s.is_changed = '+', true
-  end
-  if call('ZADD', EARS, 'NX', now, NODE) == 1 then
-    expire_with(s, EARS)
-  end
-end
-
 local function unlisten(s, node)
   if s.heard == node then
     s.heard, s.is_changed = '-', true

@@ -52,7 +52,7 @@ def test_script_is_loaded_once() -> None:
 
 
 def test_keys_are_the_same_on_both_sides() -> None:
-    listed = re.search(r"local function all_keys\(.*?local keys", FILES["common"], re.DOTALL)
+    listed = re.search(r"local function all_keys\(.*?local keys", FILES["shard"], re.DOTALL)
     assert listed is not None
 
     assert set(" ".join(re.findall("'([a-z ]*)'", listed[0])).split()) == set(keys.SHARD_KEYS)
