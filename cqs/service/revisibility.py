@@ -3,10 +3,17 @@
 The CQS paper scans the whole hidden hash, O(h). Here the cache's `vesting` index names the shards with due work, so
 `reveal` costs only what is due, and idle queues cost nothing.
 
-Nodes that reach the same cache servers take turns by the clock, so together they poll as often as one node would:
+A poll asks how long it is until the next work, and the worker sleeps until then. Delays and visibility timeouts last a
+second or more, so a poll finds them well before they end, whichever node has set them. Only what enters the cache
+just before it is due, as in a fill, may wait for the next poll.
 
-    time      0        50       100      150      200 ms
-    turn      A        B        C        A        B          if B dies, what is due in its turns waits for C's
+Nodes that reach the same cache servers take turns by the clock, so together they poll as often as one node would. Each
+also stands in for the next one, which may have died:
+
+    time      0             200           400           600 ms
+    turn      A             B             C             A
+                               ▲  └── A looks, STAND_IN_MS later
+                               m is due, as A's poll has told
 
 Turns only save polls: any node may reveal any shard at any time. If clocks or views of the cluster differ, a message is
 late by one round at most.
@@ -23,12 +30,12 @@ A node with peers leaves alone a shard whose queue it does not know. The queue m
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Container
-from itertools import cycle
 
 import structlog
 
-from cqs.cluster.membership import Membership
+from cqs.cluster.cluster import Cluster
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -37,9 +44,9 @@ from cqs.util.tasks import report_failure
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
-"""The bounds of a pause; a due message is late by at most the upper one, which is also the length of a turn."""
-ASK_EVERY = 10
-"""While nothing is due, the time of the next work is read once in so many steps: nearly all is known long before."""
+"""The bounds of a pause where the cache is in this process, and a poll costs nothing."""
+TURN_MS, STAND_IN_MS = 200, 50
+"""Cache servers are polled once in a turn."""
 
 _log = structlog.get_logger("cqs.revisibility")
 
@@ -47,38 +54,43 @@ _log = structlog.get_logger("cqs.revisibility")
 async def run(engine: Engine) -> None:
     """Runs for ever, step by step, with pauses until the next work is due and it is this node's turn. Survives an
     unavailable cache; logs when that begins and ends."""
-    is_failing, next_ms = False, None
-    for number in cycle(range(ASK_EVERY)):
+    clock, is_failing, is_due = engine.clock, False, True
+    while True:
         try:
-            is_more = await step(engine)
-            if not number or (next_ms is not None and next_ms <= engine.clock.now_ms()):
-                next_ms = await engine.cache.next_vesting_ms()
+            if not is_due:
+                engine.coherence.expiry.retry()
+            while is_due and await step(engine):
+                await clock.sleep(0)
+            wait_ms = await engine.cache.vesting_wait_ms()
             if is_failing:
                 _log.info("revisibility_resumed")
             is_failing = False
         except CqsError as error:
             if not is_failing:
                 _log.warning("revisibility_failed", reason=str(error))
-            is_failing, is_more, next_ms = True, False, None
-        now_ms = engine.clock.now_ms()
-        left_ms = PAUSE_MAX_MS if next_ms is None else next_ms - now_ms
-        pause_ms = 0 if is_more else min(max(left_ms, PAUSE_MIN_MS), PAUSE_MAX_MS)
-        others_ms = 0 if is_more else _compute_wait_for_turn_ms(engine.cluster.membership, now_ms + pause_ms)
-        await engine.clock.sleep((pause_ms + others_ms) / 1_000)
-        if not others_ms and next_ms is not None and next_ms <= engine.clock.now_ms():
-            engine.metrics.due_lag.observe((engine.clock.now_ms() - next_ms) * 1_000_000)
+            is_failing, wait_ms = True, PAUSE_MAX_MS
+        now_ms = clock.now_ms()
+        pause_ms = _compute_pause_ms(engine.cluster, now_ms, math.inf if wait_ms is None else wait_ms)
+        await clock.sleep(pause_ms / 1_000)
+        is_due = wait_ms is not None and wait_ms <= pause_ms
+        if wait_ms is not None and pause_ms == max(wait_ms, PAUSE_MIN_MS) and not is_failing:
+            engine.metrics.due_lag.observe(max(0, clock.now_ms() - now_ms - wait_ms) * 1_000_000)
 
 
-def _compute_wait_for_turn_ms(membership: Membership, at_ms: int) -> int:
-    """From `at_ms` to this node's next turn; 0 during one. The last PAUSE_MIN_MS of a turn are left to the next node,
-    or a timer that fires early would cause a second poll."""
-    me = membership.me
-    peers = [one.name for one in membership.others if one.is_open and (one.servers, one.lost) == (me.servers, me.lost)]
+def _compute_pause_ms(cluster: Cluster, now_ms: int, wait_ms: float) -> float:
+    """Until this node looks again, if the next work is due in `wait_ms`. The last PAUSE_MIN_MS before its turn count as
+    part of it, or a timer that fires early would cause a second poll."""
+    me, others = cluster.membership.me, cluster.membership.others
+    peers = [one.name for one in others if one.is_open and (one.servers, one.lost) == (me.servers, me.lost)]
     if not peers:
-        return 0
-    round_ms = (len(peers) + 1) * PAUSE_MAX_MS
-    since_ms = (at_ms - sum(name < me.name for name in peers) * PAUSE_MAX_MS) % round_ms
-    return 0 if since_ms < PAUSE_MAX_MS - PAUSE_MIN_MS else round_ms - since_ms
+        return min(max(wait_ms, PAUSE_MIN_MS), PAUSE_MAX_MS if cluster.router is None else TURN_MS)
+    round_ms, start_ms = (len(peers) + 1) * TURN_MS, sum(name < me.name for name in peers) * TURN_MS
+    since_ms = (now_ms - start_ms + PAUSE_MIN_MS) % round_ms - PAUSE_MIN_MS
+    if since_ms + wait_ms < TURN_MS:
+        return max(wait_ms, PAUSE_MIN_MS)
+    if since_ms + wait_ms < 2 * TURN_MS:
+        return min(wait_ms + STAND_IN_MS, round_ms - since_ms)
+    return round_ms - since_ms
 
 
 async def step(engine: Engine) -> bool:

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.errors import CacheUnavailable
-from cqs.service.revisibility import PAUSE_MAX_MS, run, step
+from cqs.service.revisibility import PAUSE_MAX_MS, PAUSE_MIN_MS, STAND_IN_MS, TURN_MS, run, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import make_bench, sleeping, until
@@ -81,9 +81,9 @@ async def start_nodes(names):
     return town
 
 
-async def run_workers(town, names, duration_ms, early_ms=0):
+async def run_workers(town, names, duration_ms, early_ms=0, meanwhile=None):
     """Runs the workers of these nodes for so long, without heartbeats. Returns the times at which each server was
-    polled. `early_ms`: by how much their timers fire early."""
+    polled. `early_ms`: by how much their timers fire early. `meanwhile` is awaited when they all sleep first."""
     clock, timers, polls = town.clock, {}, {name: [] for name in town.servers}
     end_ms = clock.now_ms() + duration_ms
 
@@ -97,7 +97,11 @@ async def run_workers(town, names, duration_ms, early_ms=0):
             times.append(clock.now_ms())
             return await type(cache).vesting(cache, limit)
 
-        cache.vesting = vesting
+        async def vesting_wait_ms():
+            times.append(clock.now_ms())
+            return await type(cache).vesting_wait_ms(cache)
+
+        cache.vesting, cache.vesting_wait_ms = vesting, vesting_wait_ms
 
     for name, cache in town.servers.items():
         watch(cache, polls[name])
@@ -106,6 +110,8 @@ async def run_workers(town, names, duration_ms, early_ms=0):
         await until(lambda: len(timers) == len(workers))
         for times in polls.values():
             times.clear()
+        if meanwhile:
+            await meanwhile
         while timers[first := min(timers, key=timers.get)] <= end_ms:
             clock.advance_ms(timers.pop(first) - clock.now_ms())
             first.set_result(None)
@@ -122,24 +128,30 @@ def find_longest_gap_ms(times):
 
 @pytest.mark.parametrize("early_ms", [0, 1])
 @pytest.mark.parametrize("names", ["a", "ab", "abcdefgh"])
-async def test_a_server_is_polled_twenty_times_a_second_however_many_nodes_there_are(names, early_ms) -> None:
+async def test_a_server_is_polled_five_times_a_second_however_many_nodes_there_are(names, early_ms) -> None:
     town = await start_nodes(names)
 
     polls = await run_workers(town, names, 1_000, early_ms)
 
-    assert [len(times) for times in polls.values()] == [20, 20]
-    assert find_longest_gap_ms(polls["x"]) <= PAUSE_MAX_MS
+    assert [len(times) for times in polls.values()] == [5, 5]
+    assert find_longest_gap_ms(polls["x"]) <= TURN_MS
 
 
-async def test_a_node_that_has_died_unnoticed_costs_one_turn() -> None:
-    town = await start_nodes("abcd")
-    queue = await town.create_on("x", town.nodes["a"])
-    await town.nodes["a"].send(queue, "one")
-    assert await town.nodes["a"].receive(queue, visibility_ms=1_000)
+@pytest.mark.parametrize("phase_ms", [0, 1, 130, 197, 210, 399, 450, 610, 798])
+@pytest.mark.parametrize(
+    ("names", "alive", "late_ms"),
+    [("b", "b", PAUSE_MIN_MS), ("abcd", "abcd", PAUSE_MIN_MS), ("abcd", "bcd", STAND_IN_MS), ("ab", "b", STAND_IN_MS)],
+)
+async def test_the_shortest_timeout_ends_on_time_even_if_its_node_dies_unnoticed(names, alive, late_ms, phase_ms):
+    town = await start_nodes(names)
+    first = town.nodes[names[0]]
+    queue = await town.create_on("x", first)
+    await first.send(queue, "one")
+    town.clock.advance_ms(phase_ms)
 
-    polls = await run_workers(town, "bcd", 1_000 + PAUSE_MAX_MS)
+    await run_workers(town, alive, 1_000 + late_ms, meanwhile=first.receive(queue, visibility_ms=1_000))
 
-    assert find_longest_gap_ms(polls["x"]) == 2 * PAUSE_MAX_MS
+    assert sum(len(node.listener.of("revealed")) for node in town.nodes.values()) == 1
     assert await town.nodes["b"].bodies(queue) == ["one"]
 
 
@@ -149,7 +161,7 @@ async def test_a_server_that_one_node_reaches_is_polled_by_that_node(heartbeats,
     town.cut("x", "a", "b", "c")
     await town.pass_ms(heartbeats * 1_000)
 
-    polls = await run_workers(town, "abcd", 1_000)
+    polls = await run_workers(town, "abcd", 2_000)
 
-    assert find_longest_gap_ms(polls["x"]) == turns * PAUSE_MAX_MS
-    assert find_longest_gap_ms(polls["y"]) == PAUSE_MAX_MS
+    assert find_longest_gap_ms(polls["x"]) == turns * TURN_MS
+    assert find_longest_gap_ms(polls["y"]) == TURN_MS
