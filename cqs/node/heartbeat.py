@@ -16,6 +16,7 @@ from cqs.errors import CqsError
 from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
+from cqs.util.tasks import report_failure, report_success
 
 UNSETTLED_MS = 250
 _log = structlog.get_logger("cqs.heartbeat")
@@ -45,10 +46,13 @@ async def run_work(engine: Engine) -> None:
     while not engine.cluster.is_standalone:
         try:
             await work(engine)
+            report_success()
             is_failing = False
         except CqsError as error:
-            if not is_failing and not engine.cluster.membership.store_problem:
-                _log.warning("cluster_work_postponed", reason=str(error))
+            if not engine.cluster.membership.store_problem:
+                reason = report_failure(error)
+                if not is_failing:
+                    _log.warning("cluster_work_postponed", reason=reason)
             is_failing = True
         await engine.clock.sleep(HEARTBEAT_MS / 1_000)
 
