@@ -79,12 +79,14 @@ class Cluster:
         """The live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
         return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
 
-    async def find_nodes_without(self, feature: Feature) -> list[str]:
-        """The names of the live nodes, in any data centre, whose version lacks it. Raises StoreUnavailable."""
+    async def find_nodes_without(self, feature: Feature, *, may_recall: bool = False) -> list[str]:
+        """The names of the live nodes, in any data centre, whose version lacks it. `may_recall`: those of this data
+        centre may be as of the last heartbeat. Raises StoreUnavailable."""
         if self.is_standalone:
             servers = self.election.servers if self.election is not None else ()
             return [server.name for server in servers if feature.name not in server.features]
-        await self.membership.refresh()
+        if not may_recall:
+            await self.membership.refresh()
         everywhere = [self.membership.others, *(await self.read_remote_nodes()).values()]
         return [node.name for nodes in everywhere for node in nodes if feature.name not in node.features]
 

@@ -30,6 +30,8 @@ NODE_TTL_MS = 5_000
 LEASE_S = NODE_TTL_MS / 1_000 - 1
 """No other node takes this one for dead within this time from before a heartbeat."""
 AHEAD_MS_MAX = 5_000
+CLOCK_CHECK_S, AGREED_MS = 5.0, 500
+"""While this node's clock is within AGREED_MS of the store's, the store's is read only so often."""
 MISSED_MAX = 3
 """Failed heartbeats in a row before this node checks whether anything of the store answers."""
 
@@ -44,6 +46,8 @@ class Membership:
         self._router = router
         self._has_left = False
         self._missed = 0
+        self._store_time: tuple[int, float] | None = None
+        """The store's time at the last read, and this node's monotonic time after it."""
         self.exclusion = Exclusion(clock, LEASE_S, bool(me.private_cache))
         self.roster = Roster(coordination)
         self.me = me
@@ -90,7 +94,7 @@ class Membership:
         self._missed, self.store_problem, self.is_cut_off = 0, "", False
 
     async def _exchange(self) -> None:
-        store_ms = await self._check_clock()
+        store_ms = self._estimate_store_ms() or await self._check_clock()
         if not self.exclusion.is_leased and self._give_way(await self._coordination.nodes()):
             return
         if self._has_left:
@@ -163,11 +167,21 @@ class Membership:
         self._alive = {one.incarnation for one in alive}
         self.has_newer_duplicate = any(one.started_ms > self.me.started_ms for one in alive)
 
+    def _estimate_store_ms(self) -> int | None:
+        """The store's time, carried on by the monotonic clock, so a step of this node's own clock shows at once. None:
+        it must be read."""
+        if self._store_time is None or self._missed or self.ahead_ms:
+            return None
+        read_ms, read_s = self._store_time
+        age_s = self._clock.monotonic_s() - read_s
+        store_ms = read_ms + round(age_s * 1_000)
+        return store_ms if age_s < CLOCK_CHECK_S and abs(self._clock.now_ms() - store_ms) <= AGREED_MS else None
+
     async def _check_clock(self) -> int:
         """Returns the store's time."""
         before_ms = self._clock.now_ms()
         store_ms = await self._coordination.now_ms()
-        after_ms = self._clock.now_ms()
+        after_ms, self._store_time = self._clock.now_ms(), (store_ms, self._clock.monotonic_s())
         unsure_ms = abs(after_ms - before_ms) // 2
         ahead_ms = (before_ms + after_ms) // 2 - store_ms
         self.ahead_ms = ahead_ms if abs(ahead_ms) - unsure_ms > AHEAD_MS_MAX else 0

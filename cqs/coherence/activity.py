@@ -122,7 +122,7 @@ class Activity:
         while True:
             with contextlib.suppress(CqsError):
                 if is_due or self.cluster.maintenance.is_held:
-                    await self.read()
+                    await self.read(may_recall=True)
                 elif any(ACTIVITY_MARKS.name not in node.features for node in self.cluster.membership.others):
                     self._note_older_node()
             await self.clock.sleep(POLL_S)
@@ -131,9 +131,10 @@ class Activity:
     def _note_older_node(self) -> None:
         self._complete_s = self.clock.monotonic_s() + PERIOD_MS / 1_000
 
-    async def read(self) -> None:
-        """Reads the marks of all nodes, whose clocks may be ahead. Raises StoreUnavailable."""
-        if await self.cluster.find_nodes_without(ACTIVITY_MARKS):
+    async def read(self, *, may_recall: bool = False) -> None:
+        """Reads the marks of all nodes, whose clocks may be ahead. `may_recall`: as in `Cluster.find_nodes_without`.
+        Raises StoreUnavailable."""
+        if await self.cluster.find_nodes_without(ACTIVITY_MARKS, may_recall=may_recall):
             self._note_older_node()
         now_ms, marked = self.clock.now_ms(), set[int]()
         periods = range(now_ms // PERIOD_MS - 1, (now_ms + 2 * AHEAD_MS_MAX) // PERIOD_MS + 1)

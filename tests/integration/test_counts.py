@@ -1,6 +1,6 @@
 """What a message and a heartbeat cost a real Cassandra and Redis stays flat as the cluster grows.
 
-The nodes run no loops here, so that nothing else is counted. A busy machine can only add requests, such as pings and
+The nodes run no loops for that, so nothing else is counted. A busy machine can only add requests, such as pings and
 retries, so each figure is the least of several.
 """
 
@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
+from benchmarks.counts.growth import SETTLE_S, add_up, count_window, describe
 from benchmarks.counts.meter import BYTES, CASSANDRA, REDIS, REQUESTS, ROWS, STORES, UNITS, Meter
 from benchmarks.counts.nodes import serving, write_queues
 from cqs import server
@@ -97,3 +98,18 @@ async def test_a_message_of_a_hot_queue_and_a_heartbeat_cost_no_more_in_a_larger
     assert small["message", CASSANDRA, BYTES] > len(BODY) and small["message", REDIS, BYTES] > 2 * len(BODY)
     assert small["heartbeat", CASSANDRA, ROWS] > 4
     assert {key: (small[key], cost) for key, cost in large.items() if cost > 1.35 * small[key]} == {}
+
+
+async def test_a_lone_node_at_rest_makes_few_requests(cassandra_ring):
+    """A busy machine only slows the loops down, but may cause pings."""
+    options, meter = options_of(cassandra_ring, f"test_{secrets.token_hex(4)}"), Meter()
+    await schema.apply(options, {})
+    with meter.attached(), RedisProcess() as redis:
+        async with serving(range(1), options, [redis.url]):
+            await asyncio.sleep(2 * SETTLE_S)
+            rates = add_up(await count_window(meter, 20), ["node-000"], 1)
+
+    print(*(f"{store} {rates[store, REQUESTS, '']:.1f}: {describe(rates, REQUESTS, store)}" for store in STORES))
+    assert rates[CASSANDRA, REQUESTS, "BEAT"] and rates[REDIS, REQUESTS, "vesting_wait"]
+    assert rates[CASSANDRA, REQUESTS, ""] - rates[CASSANDRA, REQUESTS, "ping"] < 7.7
+    assert rates[REDIS, REQUESTS, ""] < 11

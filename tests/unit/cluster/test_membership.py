@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -23,11 +24,8 @@ from tests.unit.service.moves.dead_letters import with_dead_letters
 
 def put_clock(town: Town, bench: Bench, ahead_ms: int) -> None:
     """Sets the node's own clock, but not those of the other nodes and of the store."""
-
-    async def store_ms() -> int:
-        return town.clock.now_ms() - ahead_ms
-
-    bench.engine.cluster.coordination.now_ms = store_ms  # type: ignore[method-assign]
+    own = SimpleNamespace(now_ms=lambda: town.clock.now_ms() + ahead_ms, monotonic_s=town.clock.monotonic_s)
+    bench.engine.cluster.membership._clock = own
 
 
 @pytest.mark.parametrize("ahead_ms", [3_600_000, -3_600_000, AHEAD_MS_MAX + 1])
