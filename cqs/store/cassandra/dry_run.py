@@ -5,7 +5,8 @@ node, and are checked when a statement runs, so it is not enough to prepare it.
 
 Values are derived from a statement's bind markers, at the extremes that a server uses: the longest IN, the largest page
 and body, the earliest and the latest timestamp. Partition keys are ones that no data can have. A write goes into one
-batch with the deletion of its partition, which wins at an equal timestamp, so nobody ever sees its row.
+batch with the deletion of its partition, which wins at an equal timestamp, so nobody ever sees its row. In a
+conditional batch the deletion would lose, so a condition that holds on an empty partition is dropped or negated.
 """
 
 from __future__ import annotations
@@ -99,7 +100,7 @@ class _DryRun(connect.ClusterConnection):
         session = self._opened()
         try:
             if statement not in self._prepared:
-                self._prepared[statement] = session.prepare(cql.qualified(statement.cql, self._options.keyspace))
+                self._prepared[statement] = session.prepare(cql.qualified(disarm(statement), self._options.keyspace))
         except RequestValidationException as error:
             yield Verdict.REFUSED, _quote(error)
             return
@@ -112,6 +113,7 @@ class _DryRun(connect.ClusterConnection):
                 except (Unavailable, Timeout):
                     continue  # The coordinator turns to the replicas only after it has accepted the statement.
                 else:
+                    assert statement.kind is Kind.READ or not any(row["[applied]"] for row in answer), "it was applied"
                     yield from ((Verdict.WARNED, text) for text in answer.response_future.warnings or ())
 
     def _build_queries(self, statement: Statement, key: int) -> Iterator[Any]:
@@ -144,9 +146,15 @@ class _DryRun(connect.ClusterConnection):
         return {column.name: column.cql_type for column in table.partition_key}
 
 
+def disarm(statement: Statement) -> str:
+    """Its CQL, without a condition that holds on an empty partition."""
+    write, keyword, conditions = statement.cql.replace(" IF NOT EXISTS", "").partition(" IF ")
+    return write + keyword + conditions.replace(" = NULL", " != NULL")
+
+
 def _list_profiles(statement: Statement, is_global: bool) -> list[Any]:
     """Its usual consistency level, and each rare level for one of the statements that use it."""
-    if statement.kind is Kind.DECIDE and " IF " in statement.cql:
+    if statement.kind is Kind.DECIDE and " IF " in disarm(statement):
         return [connect.CATALOGUE if statement in cql.CATALOGUE else connect.DECIDE]
     rare = {cql.READ_MESSAGES: connect.REPLICAS, cql.QUEUE_ROW: connect.SERIAL_READ}
     if is_global:
