@@ -32,7 +32,7 @@ def options_of(ring: Ring, keyspace: str = "cqs") -> Options:
 
 def as_superuser(options: Options) -> Options:
     """No guardrail binds these: for what a test does behind the store's back."""
-    return replace(options, user=SUPERUSER, password=SUPERUSER) if options.user else options
+    return replace(options, user=SUPERUSER, password=SUPERUSER) if to_login_flags(options) else options
 
 
 def to_login_flags(options: Options) -> list[str]:

@@ -134,9 +134,9 @@ def cassandra_ring() -> Iterator[cassandra_server.Ring]:
     """One real Cassandra node for all tests. A test may pause it, but not stop it. Its tombstone failure threshold is
     low, so that tests reach it quickly. Its heap holds the tables of all keyspaces of `make test-all`: none is
     dropped. It has Cassandra's default Paxos, in which a test can keep an accepted write from being committed; other
-    rings have v2."""
+    rings have v2. It has the common guardrails, except those on timestamps, since tests set their own clocks."""
     tuning = cassandra_server.Tuning(
-        tombstones_max=2_000, heap_max="3g", paxos="v1", is_brief=True, is_started_once=True
+        tombstones_max=2_000, heap_max="3g", paxos="v1", is_brief=True, is_started_once=True, is_guarded=True
     )
     with cassandra_server.Ring(tuning=tuning) as ring:
         yield ring

@@ -22,6 +22,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from deploy.cluster.api_node import ApiNode
+from deploy.cluster.guardrails import PASSWORD, ROLE, SUPERUSER
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Ring
 from deploy.cluster.started import Started
@@ -160,6 +161,9 @@ def create_keyspace(ring: Ring, source: Path, directory: Path) -> dict[str, obje
         "cassandra_keyspace": f"compat_{secrets.token_hex(4)}",
         "master_key": "A" * 43 + "=",
     }
+    if ring.tuning.has_login:  # Earlier releases exceed the guardrails, which do not bind a superuser.
+        user, password = (ROLE, PASSWORD) if source == ROOT else (SUPERUSER, SUPERUSER)
+        settings |= {"cassandra_user": user, "cassandra_password": password}
     Server(directory, settings, source).run("schema", "apply")
     return settings
 

@@ -26,7 +26,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.global_store import PARTITIONS
 from cqs.store.interface import Store
 from deploy.cluster.api_node import ApiNode
-from tests.cassandra_server import Node, Ring
+from tests.cassandra_server import Node, Ring, to_login_flags
 from tests.drills.place import Kind, Place
 from tests.redis_server import RedisProcess
 
@@ -159,4 +159,4 @@ class TwoDatacenters(Place):
         number = len(self.nodes)
         flags = ["--redis", self._redis[NAMES[number]].url, "--cassandra", self.ring.nodes[number].address]
         flags += ["--cassandra-port", str(self.ring.port), "--cassandra-datacenter", NAMES[number]]
-        return [*self._own_flags, *flags, "--cassandra-keyspace", self._keyspace]
+        return [*self._own_flags, *flags, "--cassandra-keyspace", self._keyspace, *to_login_flags(self.options())]

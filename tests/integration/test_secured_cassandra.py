@@ -17,6 +17,9 @@ from cqs.cli import cli
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
+from spark_jobs.common.errors import NoStore
+from spark_jobs.stores.cassandra import Keyspace
+from spark_jobs.stores.cassandra_slices import list_shards
 from tests.cassandra_server import Ring, Tuning, free_ports, options_of
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.crash.raw_client import RawClient
@@ -85,6 +88,14 @@ def settings(superuser: Options, folder: Path) -> dict[str, str]:
     result = CliRunner().invoke(cli, ["schema", "apply"], env=settings)
     assert result.exit_code == 0, (result.output, result.exception)
     return settings
+
+
+def test_the_audits_driver_reaches_it_only_with_a_certificate(settings: dict[str, str], folder: Path) -> None:
+    keyspace = Keyspace(f"127.0.0.1:{settings['CQS_CASSANDRA_PORT']}", user="cqs", tls_ca=str(folder / "cert.pem"))
+
+    assert list_shards(replace(keyspace, tls_cert=str(folder / "both.pem")), "sesame") == {}
+    with pytest.raises(NoStore, match="can't be read"):
+        list_shards(keyspace, "sesame")
 
 
 def test_the_doctor_reaches_it(settings: dict[str, str]) -> None:

@@ -25,6 +25,8 @@ def cluster(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> dict
         "CQS_CASSANDRA": ",".join(keyspace.hosts),
         "CQS_CASSANDRA_PORT": str(keyspace.port),
         "CQS_CASSANDRA_KEYSPACE": keyspace.keyspace,
+        "CQS_CASSANDRA_USER": keyspace.user,
+        "CQS_CASSANDRA_PASSWORD": keyspace.password,
         "CQS_DATA_DIR": str(tmp_path_factory.mktemp("node")),
     }
 

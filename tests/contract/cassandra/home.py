@@ -19,14 +19,15 @@ from cqs.store.cassandra import CassandraStore, Options, schema
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision, Row, Write
 from cqs.testing.clock import ManualClock
+from tests.cassandra_server import as_superuser
 from tests.contract.store.home import Maker, Store
 
 SECONDS_MAX = 60
 
 
-async def ask(options: Options, *queries: str, values: Sequence[object] = ()) -> list[Row]:
-    """Runs CQL in the keyspace and returns the last answer."""
-    session = Session(options)
+async def ask(options: Options, *queries: str, values: Sequence[object] = (), is_guarded: bool = False) -> list[Row]:
+    """Runs CQL in the keyspace and returns the last answer. Guardrails apply only if it `is_guarded`."""
+    session = Session(options if is_guarded else as_superuser(options))
     await session.connect()
     try:
         await session.ask(f'USE "{options.keyspace}"')

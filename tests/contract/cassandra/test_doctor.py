@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
+from cassandra.query import PreparedStatement
 
 from cqs.clock import SystemClock
-from cqs.store.cassandra import CassandraStore, Options
-from tests.cassandra_server import Ring, options_of
+from cqs.store.cassandra import CassandraStore, Options, schema, statements
+from cqs.store.cassandra.dry_run import disarm, try_statements
+from tests.cassandra_server import Ring, options_of, to_flags
 from tests.contract.cassandra.home import ask, make_keyspace
 from tests.engine import ACCOUNT, make_bench
 from tests.integration.doctor_case import Told, doctor
@@ -18,6 +21,7 @@ from tests.integration.process import refused, serving
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
+OLD_PAXOS = "warning", "paxos_variant is v1: FIFO sends can wait several seconds after a Cassandra node is lost"
 
 
 @pytest.fixture
@@ -29,8 +33,7 @@ def options(cassandra_ring: Ring) -> Iterator[Options]:
 
 
 def flags(options: Options, folder: Path) -> list[str]:
-    return ["--data-dir", str(folder), "--cassandra", options.hosts[0], "--cassandra-port", str(options.port),
-            "--cassandra-keyspace", options.keyspace]  # fmt: skip
+    return ["--data-dir", str(folder), *to_flags(options)]
 
 
 def told(options: Options, folder: Path, *more: str) -> Told:
@@ -42,7 +45,9 @@ def test_schema_that_is_missing(options: Options, tmp_path: Path) -> None:
     code, line = refused("--port", "0", *flags(options, tmp_path))
 
     assert found.code == 1
-    ((level, text),) = found.about("cassandra")
+    assert "were not tried" in found.about("guardrails")[0][1]
+    paxos, (level, text) = found.about("cassandra")
+    assert paxos == OLD_PAXOS
     assert level == "error"
     assert "has no schema in keyspace examined: run `cqs schema apply`" in text
     assert (code, line) == (1, f"cqs: {text}\n")
@@ -97,15 +102,34 @@ def test_dead_letter_queue_is_looked_for_in_the_keyspace(options: Options, tmp_p
     assert told(options, tmp_path, "--config", str(file)).code == 0
 
 
+async def test_every_statement_is_tried_and_accepted_and_no_row_changes(options: Options) -> None:
+    async def read_tables() -> list[object]:
+        return [await ask(options, f"SELECT * FROM {text.split()[5]}") for text in schema.table_statements()]
+
+    await make_keyspace(options)
+    await store_queue(options, "kept")
+    before = await read_tables()
+
+    bind = Mock(wraps=PreparedStatement.bind)
+    with patch.object(PreparedStatement, "bind", lambda *arguments: bind(*arguments)):
+        assert await try_statements(options, SystemClock(), has_topics=True, is_global=True) == []
+
+    every = [one for one in vars(statements).values() if isinstance(one, statements.Statement)]
+    tried = {call.args[0].query_string for call in bind.call_args_list}
+    assert tried == {statements.qualified(disarm(one), options.keyspace) for one in every}
+    assert await read_tables() == before
+
+
 def test_one_copy_and_the_name_of_a_data_centre(options: Options, tmp_path: Path) -> None:
     asyncio.run(make_keyspace(options))
 
     in_order = told(options, tmp_path, "--cassandra-datacenter", "dc1")
-    elsewhere = told(options, tmp_path, "--cassandra-datacenter", "dc9")
+    elsewhere = told(options, tmp_path, "--cassandra-datacenter", "dc9", "--cassandra", "no-such-host.invalid")
 
     assert in_order.code == 0
-    assert in_order.about("cassandra") == [("warning", "1 copy: a lost node loses messages")]
+    assert in_order.about("cassandra") == [OLD_PAXOS, ("warning", "1 copy: a lost node loses messages")]
     assert elsewhere.code == 1
+    assert elsewhere.about("cassandra no-such-host") == [("warning", "there is no such host")]
     assert ("error", "there is no data centre dc9, only dc1") in elsewhere.about("cassandra")
 
 

@@ -90,7 +90,7 @@ async def test_the_log_records_each_kind_of_complaint(ring: Ring, options: Optio
 
     await ask(options, *batches, "SELECT * FROM lease_minutes WHERE queue_id = 1")
     with pytest.raises(StoreUnavailable, match="allow_filtering"):
-        await ask(options, "SELECT * FROM meta WHERE value = '' ALLOW FILTERING")
+        await ask(options, "SELECT * FROM meta WHERE value = '' ALLOW FILTERING", is_guarded=True)
 
     logged = "\n".join(ring.read_warnings()[before:])
     for words in ("1001 tombstone", "Batch for", "Unlogged batch", "Guardrail allow_filtering"):

@@ -16,6 +16,7 @@ from cqs.cli import main
 from cqs.clock import SystemClock
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.probe import look
+from deploy.cluster.guardrails import LOGIN_FLAGS
 from tests.cassandra_server import free_ports
 from tests.contract.cassandra.home import ask
 from tests.needs import needs
@@ -88,7 +89,7 @@ def test_settings_of_the_server_say_where_the_tables_go(tmp_path: Path) -> None:
 @pytest.mark.slow
 async def test_reads_speculate_soon_unless_an_operator_chose_otherwise(keyspace: Options) -> None:
     """99p is what earlier versions left."""
-    where = ["--cassandra", f"127.0.0.1:{keyspace.port}", "--keyspace", keyspace.keyspace]
+    where = ["--cassandra", f"127.0.0.1:{keyspace.port}", "--keyspace", keyspace.keyspace, *LOGIN_FLAGS]
     alter = "ALTER TABLE {} WITH speculative_retry = '{}'"
     await ask(keyspace, alter.format("claims", "99p"), alter.format("news", "ALWAYS"))
     assert (await look(keyspace, SystemClock())).outstanding == [alter.format("claims", "50ms")]
@@ -103,7 +104,15 @@ async def test_reads_speculate_soon_unless_an_operator_chose_otherwise(keyspace:
 @needs("java", "mvn")
 @pytest.mark.slow
 async def test_the_tables_are_made_once_and_keep_the_last_gc_grace_that_was_given(keyspace: Options) -> None:
-    where = ["--cassandra", f"127.0.0.1:{keyspace.port}", "--keyspace", "by_command", "--replicas", "dc1=1"]
+    where = [
+        "--cassandra",
+        f"127.0.0.1:{keyspace.port}",
+        "--keyspace",
+        "by_command",
+        "--replicas",
+        "dc1=1",
+        *LOGIN_FLAGS,
+    ]
 
     read = "SELECT gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = %s AND table_name = %s"
 

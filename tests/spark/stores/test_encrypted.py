@@ -5,13 +5,15 @@ import pytest
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
-from spark_jobs.stores.cassandra import Keyspace, read_cassandra
+from spark_jobs.stores.cassandra import read_cassandra
+from spark_jobs.stores.cassandra_slices import read_in_slices
 from spark_jobs.stores.postgres import Schema, read_postgres
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.compat.postgres_sample import create_settings
 from tests.compat.server import ROOT, Server, create_keyspace, wait_until
 from tests.needs import needs
 from tests.postgres_server import run_postgres
+from tests.spark.stores.keyspaces import log_in, log_in_unguarded
 
 STORES = [
     "sqlite",
@@ -30,10 +32,14 @@ def store(request, spark, tmp_path):
     elif request.param == "cassandra":
         ring = request.getfixturevalue("cassandra_ring")
         settings = create_keyspace(ring, ROOT, tmp_path)
-        yield (
-            settings,
-            lambda: read_cassandra(spark, Keyspace(f"127.0.0.1:{ring.port}", settings["cassandra_keyspace"])),
-        )
+        name = settings["cassandra_keyspace"]
+
+        def read_both():
+            sliced = read_in_slices(spark, log_in(ring, name))
+            assert set(sliced.collect()) == set(read_cassandra(spark, log_in_unguarded(ring, name)).collect())
+            return sliced
+
+        yield settings, read_both
     else:
 
         def read():

@@ -21,6 +21,7 @@ from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State
 from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace, address_text, read_cassandra
+from spark_jobs.stores.cassandra_slices import read_in_slices
 from spark_jobs.stores.options import store_settings, to_keyspace
 from spark_jobs.stores.sqlite import read_sqlite
 from tests import cassandra_server
@@ -29,6 +30,7 @@ from tests.contract.cassandra.home import ask, make_keyspace
 from tests.needs import needs
 from tests.spark import planted
 from tests.spark.planted import InCassandra, InSqlite
+from tests.spark.stores.keyspaces import log_in, log_in_unguarded
 
 SEED = 7
 
@@ -71,20 +73,28 @@ def test_faults_in_cassandra_are_found(
     options = options_of(cassandra_ring, "audited")
     asyncio.run(make_keyspace(options))
     asyncio.run(planted.plant(InCassandra(options), tmp_path / "journal", SEED))
-    keyspace = Keyspace(f"127.0.0.1:{cassandra_ring.port}", "audited")
+    keyspace = log_in_unguarded(cassandra_ring, "audited")
+    guarded = log_in(cassandra_ring, "audited")
 
     check(audited(spark, tmp_path, read_cassandra(spark, keyspace)))
+    assert sorted(read_in_slices(spark, guarded).collect()) == sorted(read_cassandra(spark, keyspace).collect())
+    with pytest.raises(NoStore, match="add --cassandra-reader driver"):
+        read_cassandra(spark, guarded)
 
     asyncio.run(ask(options, "UPDATE meta SET value = '99' WHERE name = 'schema_version' IF EXISTS"))
     with pytest.raises(NoStore, match="has version 99, and this audit reads"):
         read_cassandra(spark, keyspace)
+    with pytest.raises(NoStore, match="has version 99, and this audit reads"):
+        read_in_slices(spark, guarded)
 
 
 @needs("java", "mvn")
 @pytest.mark.extended
 def test_keyspace_that_is_not_ours_is_told(spark: SparkSession, cassandra_ring: cassandra_server.Ring) -> None:
     with pytest.raises(NoStore, match=r"Keyspace nothing at .* was `cqs schema apply` run there"):
-        read_cassandra(spark, Keyspace(f"127.0.0.1:{cassandra_ring.port}", "nothing"))
+        read_cassandra(spark, log_in(cassandra_ring, "nothing"))
+    with pytest.raises(NoStore, match=r"Keyspace nothing at .* was `cqs schema apply` run there"):
+        read_in_slices(spark, log_in(cassandra_ring, "nothing"))
 
 
 @needs("mvn")

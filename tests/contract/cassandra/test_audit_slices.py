@@ -1,0 +1,41 @@
+"""The audit's reader finds each message once, behind more tombstones than Cassandra passes in one read."""
+
+import asyncio
+
+import pytest
+
+from cqs.events import address_text
+from cqs.store.cassandra import Options, tombstones
+from spark_jobs.stores.cassandra_slices import ROWS, SAMPLES_PER_SLICE, read_messages
+from tests.cassandra_server import Ring
+from tests.contract.cassandra.home import ask
+from tests.needs import needs
+from tests.spark.stores.keyspaces import log_in
+
+
+def test_it_agrees_with_the_store() -> None:
+    assert (Options().rows, tombstones.PER_READ // tombstones.PER_SAMPLE) == (ROWS, SAMPLES_PER_SLICE)
+
+
+@needs("java", "mvn")
+@pytest.mark.extended
+@pytest.mark.parametrize("has_samples", [True, False])
+def test_tombstones_hide_nothing_and_with_samples_cause_no_warning(
+    cassandra_ring: Ring, keyspace: Options, has_samples: bool
+) -> None:
+    storage_id, dead, live = 7 + has_samples, range(50, 2_550), [*range(50), 450, 2_550]
+    where = f"WHERE queue_id = {storage_id} AND row = {{}} AND at IN {{}} AND incarnation = {{}}".format
+    writes = [
+        f"DELETE FROM messages {where(0, tuple(dead), 0)}",
+        f"UPDATE messages SET body = 0x41 {where(0, tuple(live), 1)}",
+    ]
+    if has_samples:
+        samples = where(tombstones.SAMPLE_ROW, tuple(dead[:: tombstones.PER_SAMPLE]), 0)
+        writes.append(f"UPDATE receives SET receive_count = 0 {samples} AND number = 0")
+    asyncio.run(ask(keyspace, *writes))
+    before = cassandra_ring.read_warnings()
+
+    found = read_messages(log_in(cassandra_ring, keyspace.keyspace), keyspace.password, {storage_id: {}}, [0])
+
+    assert [one["address"] for one in found] == [address_text(at, 1) for at in live]
+    assert (cassandra_ring.read_warnings() == before) is has_samples
