@@ -54,7 +54,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import report_failure
+from cqs.util.tasks import report_failure, report_success
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
@@ -65,6 +65,8 @@ RECHECK_BATCH = 500
 """Messages checked again per step."""
 MISSING_MAX = 100_000
 """Missing messages of a queue that are remembered; the rest are found by the next pass."""
+RETRY_S = 900.0
+"""A failure is reported for so long, unless its queue is swept before."""
 _log = structlog.get_logger("cqs.sweep")
 
 
@@ -167,8 +169,9 @@ class Sweep:
                 try:
                     if queue is not None and (missing := await self._check(queue)):
                         rechecks.create_task(self._recheck(queue, missing))
+                    report_success(listed.storage_id)
                 except Exception as error:
-                    self.problem = report_failure(error, listed.name)
+                    self.problem = report_failure(error, listed.storage_id, retry_s=RETRY_S)
                     skipped.append(listed)
                 await self.clock.sleep(pause_ms / 1_000)
         return skipped
@@ -237,8 +240,9 @@ class Sweep:
                 due = await self.entries.filter_intact(queue, missing)
                 if due:
                     await self._put_back(queue, due)
+            report_success(queue.name)
         except Exception as error:
-            self.problem = report_failure(error, queue.name)
+            self.problem = report_failure(error, queue.name, retry_s=RETRY_S)
 
     async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self.repair.reconcile(queue, addresses)

@@ -10,11 +10,11 @@ one, and the places where that one found messages. To find late writes it also l
 So in a quiet queue a message is found within about as long as it was late, and within FULL_MINUTES at most. A busy
 queue is one with more tombstones than that. There each range is read again only as it reaches certain ages:
 
-    ░░░░░░▒▒░░░░░░░░░░░░░░▒▒░░░░░█░░░░░▒▒░░░░░░░░▒▒░░░░▒▒▒▒▒▒    ░ not read   █ found by the last scan
-       each day        192 min       24 min    3 min    new
+    ░░░░░░▒▒░░░░░░░░░░░░░░▒▒░░░░░█░░░░░▒▒░░░░░░░░▒▒░░░░▒▒░░▒▒▒▒▒    ░ not read   █ found by the last scan
+       each day        192 min       24 min    3 min  90 s  new
 
-A message is then found by ten times the age at which it came, and within a day and FULL_MINUTES. The progress in a busy
-queue is stored, so that the next leader goes on from there.
+A message is then found at the next of these ages. The progress in a busy queue is stored, so that the next leader goes
+on from there.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ LOOK_BACK_PERIODS = 4
 FULL_MINUTES = 64
 FEW = 100
 """So many tombstones of a row may be read again by every scan."""
-AGES_MS = (3 * MINUTE_MS, 24 * MINUTE_MS, 192 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
-"""The third comes after the three hours for which Cassandra keeps hints."""
+AGES_MS = (90_000, 3 * MINUTE_MS, 24 * MINUTE_MS, 192 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
+"""The first two are for a replica that restarts. The fourth comes after the three hours that hints are kept."""
 _BEGAN_ROW = -1
 """In place of a row in the stored progress: its value is `began_ms`."""
 
@@ -121,7 +121,8 @@ class DeepScans:
 
     async def _read_progress(self, storage_id: int) -> Progress | None:
         """This node's, unless the stored one is later. That tells only where each row begins."""
-        stored = dict(whole(await self.session.read(cql.READ_MARKS, to_progress_key(self.session, storage_id))))
+        found = await self.session.read(cql.READ_MARKS, to_progress_key(self.session, storage_id))
+        stored: dict[int, int] = dict(whole(found))
         began_ms, own = stored.pop(_BEGAN_ROW, 0), self._progress.get(storage_id)
         if len(stored) < self.rows or began_ms <= (own.began_ms if own else 0):
             return own
@@ -153,7 +154,7 @@ def _list_aged(queue: Queue, last_ms: int, now_ms: int) -> list[Range]:
 
 def _find_aged_at(now_ms: int, age_ms: int) -> int:
     """Below this `at`, all has reached the age. It moves in steps, so that most scans have nothing to read for it."""
-    step_ms = min(age_ms // 4, 10 * MINUTE_MS)
+    step_ms = min(age_ms // 8, 10 * MINUTE_MS)
     return at_of_ms((now_ms - age_ms) // step_ms * step_ms)
 
 

@@ -99,13 +99,13 @@ class LowWaterMarks:
         oldest_ms = max(queue.created_ms, self._time.now_ms() - kept_ms) - TRAIL_MS
         return max(at_of_ms(oldest_ms), self._of(queue.storage_id).marks.get(row, 0))
 
-    def late(self, queue: Queue, row: int) -> list[int]:
-        """Addresses below the floor that may be messages, in order."""
+    def late(self, queue: Queue, row: int, end_at: int = 0) -> list[int]:
+        """Addresses below `end_at`, or else the floor, that may be messages, in order."""
         late = self._of(queue.storage_id).late.get(row)
         if not late:
             return []
-        floor = self.floor(queue, row)
-        return sorted([address for address in late if ids.key_of(address) < floor])
+        end_at = end_at or self.floor(queue, row)
+        return sorted([address for address in late if ids.key_of(address) < end_at])
 
     async def list_late(self, queue: Queue) -> list[int]:
         """The late addresses of all rows, as the store has them now."""

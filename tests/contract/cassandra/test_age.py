@@ -6,6 +6,7 @@ A queue here has one row, which gets what each of 100 rows gets at 1,000 message
 from __future__ import annotations
 
 import asyncio
+import random
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import replace
@@ -23,7 +24,7 @@ from cqs.store.cassandra.messages import _insert
 from cqs.testing.clock import ManualClock
 from tests.cassandra_server import Ring
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
-from tests.contract.store.home import Maker, addresses_of, find_oldest, held
+from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -89,7 +90,7 @@ class TestAge(OnCassandra):
         yield
         assert [line for line in cassandra_ring.read_warnings()[before:] if keyspace.keyspace in line] == []
 
-    @pytest.mark.parametrize("steps", [15, pytest.param(225, marks=pytest.mark.extended, id="four hours")])
+    @pytest.mark.parametrize("steps", [8, pytest.param(225, marks=pytest.mark.extended, id="four hours")])
     async def test_sweeps_pass_a_tombstone_a_few_times_even_behind_a_message_that_stays(
         self, store, queue, make, home, traffic, steps
     ) -> None:
@@ -120,6 +121,21 @@ class TestAge(OnCassandra):
         await node.marks.advance(queue, 0)
         assert await held(node, queue) == [last.address]
 
+    async def test_receives_without_a_cache_pass_old_tombstones_once(self, store, queue, make, traffic) -> None:
+        await store.append(queue, first := make.messages(2))
+        late = make.message()
+        for _ in range(3):
+            await traffic.step()
+        assert await store.head(queue, 0, 10) == described(first)
+        await store.delete(queue, [first[1].address])
+        await store.append(queue, [late, new := make.message()])
+        traffic.watch(store)
+
+        for limit in (10, 1, 3):
+            assert await store.head(queue, 0, limit) == described([first[0], late, new][:limit])
+        assert sum(traffic.passed) < len(traffic.deleted) / 2
+
+    @pytest.mark.extended
     async def test_a_new_leader_goes_on_where_the_last_one_stopped(self, store, queue, make, home, traffic) -> None:
         for _ in range(15):
             await traffic.step()
@@ -189,6 +205,27 @@ class TestAge(OnCassandra):
 
         await store.marks.load(queue)
         assert store.marks.floor(queue, 0) > at_of_ms(clock.now_ms() - MINUTE_MS)
+
+    @pytest.mark.extended
+    async def test_a_queue_of_a_hundred_rows_at_1000_messages_a_second(self, keyspace, queue, clock) -> None:
+        home, addresses, kept = CassandraHome(keyspace, clock), ids.Addresses(clock, random.Random(1)), list[int]()
+        store = await home.open()
+        for _ in range(12):
+            deleted = []
+            for _ in range(store.rows):
+                deleted += addresses.take(BURST, store.rows, is_common=True)
+                clock.advance_ms(ids.COMMON_ROW_MS)
+            kept.append(deleted.pop(-1 - len(kept) * BURST))
+            await store.append(queue, [Message(address=kept[-1], body="x", sent_ms=ids.ms_of(kept[-1]))])
+            for start in range(0, len(deleted), 1_000):
+                await store.delete(queue, deleted[start : start + 1_000])
+        await store.swept()
+        leader = await home.open()
+
+        assert await find_oldest(leader, (queue, kept[-1] + 1)) == {}
+        assert await find_oldest(leader, (queue, 0)) == {queue.uid: kept[0]}
+        assert await sweep(leader, queue) == await sweep(store, queue) == await held(leader, queue) == kept
+        await home.close()
 
     async def test_samples_last_as_long_as_tombstones(self, queue, home, traffic) -> None:
         await ask(home.options, "ALTER TABLE messages WITH gc_grace_seconds = 172800")

@@ -6,6 +6,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
+from itertools import product
 from typing import Any, cast
 from unittest.mock import patch
 
@@ -66,7 +67,9 @@ class Cassandra:
             return [(one, 0, None, None, None, None) for one in found[:limit]]
         if statement is cql.FIND_STORED:
             _, row, places = values
-            return [(at, 0, None, None, None, None) for at, _ in places if at in self.messages.get(row, ())]
+            return [
+                (at, 0, None, None, None, None) for at, tail in places if not tail and at in self.messages.get(row, ())
+            ]
         return []
 
     async def all(self, statement: Statement, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
@@ -208,3 +211,43 @@ async def test_rows_of_any_length_are_merged_in_address_order() -> None:
     messages = {row: rng.sample(times, rng.choice((0, 1, 32, 96, 700))) for row in range(ROWS)}
 
     assert await scanned(Cassandra(messages), clock) == addresses(messages)
+
+
+class Sampled(Cassandra):
+    """Has a sample of tombstones in each second, so that reads are cut as those of a busy queue."""
+
+    def __init__(self, messages: dict[int, list[int]], times: range) -> None:
+        super().__init__(messages)
+        self._samples = list(map(at_of_ms, times))
+
+    async def read(self, statement: Statement, values: Sequence[Any], profile: str = PLAIN) -> list[tuple[Any, ...]]:
+        if statement is cql.READ_SAMPLES:
+            return [(at,) for at in self._samples if at > values[1]][: values[2]]
+        return await super().read(statement, values, profile)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_reads_that_are_cut_at_samples_miss_and_repeat_nothing(seed: int) -> None:
+    clock, rng = ManualClock(), random.Random(seed)
+    times = range(clock.now_ms() - 600_000, clock.now_ms(), 1_000)
+    messages = {row: rng.sample(times, count) for row, count in enumerate((1, 2, 5, 32, 150, 600))}
+    rows, stored = make_scanner(Sampled(messages, times), clock), addresses(messages)
+    queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=times[0], modified_ms=1)
+
+    for start, end in (
+        (0, ids.END),
+        sorted(rng.sample(stored, 2)),
+        (rng.choice(stored[:-1]) + 1, ids.END),
+        (0, ids.END),
+    ):
+        clock.advance_ms(MINUTE_MS)
+        below, above = [one for one in stored if one < end], [one for one in stored if one >= start]
+        assert [one.address async for page in rows.scan_deep(queue, end) for one in page] == below
+        assert [one.address async for page in rows.scan(queue, start, end) for one in page] == sorted(
+            {*below} & {*above}
+        )
+        assert await rows.find_oldest(queue, start) == above[0]
+        for row, limit in product(messages, (20, 200, 3, 1_000)):
+            head = [one.address for one in await rows.read_head(queue, row, limit, start)]
+            assert head == [one for one in above if ids.row_of(one) == row][:limit]
+    await rows.marks.rest()
