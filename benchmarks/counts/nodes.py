@@ -67,6 +67,8 @@ async def serving(numbers: range, options: Options, redis_urls: Sequence[str]) -
     stop, tasks, engines = _Shutdown(), list[asyncio.Task[None]](), list[Engine]()
     flags = {"port": "0", "redis": list(redis_urls), "cassandra": list(options.hosts)}
     flags |= {"cassandra_port": str(options.port), "cassandra_keyspace": options.keyspace}
+    if options.user:
+        flags |= {"cassandra_user": options.user, "cassandra_password": options.password}
 
     async def start(name: str) -> None:
         started: asyncio.Future[Engine] = asyncio.Future()
