@@ -1,12 +1,14 @@
 """The two files for HAProxy, with the real one. No client here retries."""
 
 import http.client
+import json
 import os
 import re
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 import pytest
 
@@ -26,10 +28,11 @@ TLS = [pytest.param(False, id="plain"), pytest.param(True, id="tls", marks=exten
 
 
 @contextmanager
-def balancing(name, server, folder, is_secure=False, **variables):
-    """Yields a function that connects to HAProxy. One server stands for all that the file names."""
+def balancing(name, server, folder, is_secure=False, second=None, **variables):
+    """Yields a function that connects to HAProxy. One server stands for all that the file names, but for `second`."""
     (port,), address = free_ports(["127.0.0.1"], 1), urlsplit(server.endpoint).netloc
     text = (ROOT / "deploy" / name / "haproxy.cfg").read_text().replace("bind :9324", f"bind 127.0.0.1:{port}")
+    text = text.replace("api-2:9324", urlsplit((second or server).endpoint).netloc)
     (folder / "haproxy.cfg").write_text(re.sub(r"api-\d:9324", address, text))
     variables |= {"LISTEN": f"127.0.0.1:{port}", "SERVER_A": address, "SERVER_B": address}
     if is_secure:
@@ -110,6 +113,64 @@ def test_a_server_with_tls_must_have_the_authority_and_the_name(authority, name,
             assert get_status(connect, "/health") == status
         except ConnectionError:  # It was cut, since the first check has failed meanwhile.
             assert status != 200
+
+
+def send(connect, style, name, body="a"):
+    members = {"QueueUrl": f"http://127.0.0.1/000000000000/{name}", "MessageBody": body}
+    members |= {"MessageGroupId": "g", "MessageDeduplicationId": os.urandom(8).hex()} if ".fifo" in name else {}
+    with connect() as client:
+        if style.startswith("json"):
+            headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": "AmazonSQS.SendMessage"}
+            client.request("POST", "/", json.dumps(members, sort_keys=style == "json, sorted"), headers)
+        else:
+            path = urlsplit(members.pop("QueueUrl")).path if style == "path" else "/"
+            headers = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
+            client.request("POST", path, urlencode({"Action": "SendMessage"} | members), headers)
+        with client.getresponse() as response:
+            assert response.status == 200, response.read()
+
+
+@extended
+def test_sends_to_a_fifo_queue_prefer_one_node_while_it_serves_and_others_are_spread(tmp_path):
+    """The two servers share nothing, so each has the messages that were sent through it."""
+    names = [f"jobs-{number}.fifo" for number in range(12)]
+    with (
+        serving("--in-memory") as first,
+        serving("--in-memory") as second,
+        balancing("compose", first, tmp_path, second=second) as connect,
+    ):
+
+        def count(name, servers=(first, second)):
+            return tuple(count_messages(one.endpoint, f"{one.endpoint}/000000000000/{name}") for one in servers)
+
+        for name in (*names, "standard"):
+            for server in (first, second):
+                server.call("CreateQueue", QueueName=name, Attributes={"FifoQueue": "true"} if name in names else {})
+            for style in ("json", "query", "path"):
+                send(connect, style, name)
+                send(connect, style, name, "a" * 1_000_000)
+            send(connect, "json, sorted", name)
+        assert {count(name) for name in names} == {(7, 0), (0, 7)}
+        assert min(count("standard")) > 0
+
+        name = next(name for name in names if count(name) == (7, 0))
+
+        def is_sent_through(server):
+            before = count(name, [server])
+            send(connect, "json", name)
+            return count(name, [server]) != before
+
+        first.call("DrainNode")
+        until(lambda: is_sent_through(second))
+        first.call("DrainNode", Draining=False)
+        until(lambda: is_sent_through(first))
+
+        (before,) = count(name, [second])
+        first.stop(signal.SIGKILL)
+        send(connect, "json", name)
+        send(connect, "query", name, "a" * 1_000_000)
+        send(connect, "json, sorted", name, "a" * 1_000_000)
+        assert count(name, [second]) == (before + 3,)
 
 
 @pytest.fixture

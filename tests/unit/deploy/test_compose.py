@@ -160,7 +160,7 @@ def test_balancer_keeps_a_browser_of_the_console_at_one_node() -> None:
     assert "use_backend console if { path /ADMIN } || { path_beg /ADMIN/ }" in balancer
     assert "balance source" in backends["console"]
     servers = {name: re.findall(r"^ +server .*$", text, re.MULTILINE) for name, text in backends.items()}
-    assert servers["console"] == servers["api"]
+    assert servers["console"] == servers["api"] == servers["fifo_sends"]
 
 
 @pytest.mark.extended
