@@ -35,7 +35,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from cassandra import ConsistencyLevel, InvalidRequest, Unauthorized
+from cassandra import ConsistencyLevel, InvalidRequest, ReadTimeout, Unauthorized
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
 from cassandra.cluster import Session as DriverSession
@@ -281,13 +281,14 @@ class ClusterConnection:
             await asyncio.to_thread(spare.shutdown)
 
     async def ask(self, cql: str, values: Sequence[object] = ()) -> list[tuple[Any, ...]]:
-        """Runs CQL that is not prepared: for schema and start-up only. If a host refuses it, the next is asked."""
+        """Runs CQL that is not prepared: for schema and start-up only. The next host is asked if one refuses it, or
+        if its read times out: replicas drop the requests of a host whose clock is behind, as overdue."""
         session = self._opened()
         query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
         execute = partial(asyncio.to_thread, session.execute, query, tuple(values) or None, 60.0)
         try:
             if len(self._pools()) > 1:
-                with suppress(InvalidRequest, Unauthorized):
+                with suppress(InvalidRequest, Unauthorized, ReadTimeout):
                     return list(await execute())
             return list(await execute())
         except Exception as error:

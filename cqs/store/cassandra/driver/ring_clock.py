@@ -1,7 +1,8 @@
 """The time on which most hosts of the data centre agree, and the hosts whose clocks differ from it.
 
 A coordinator's clock decides when a TTL ends, and stamps its conditional writes. Through a host that is a minute off,
-heartbeats and leases seem to have expired. So such a host coordinates nothing, though it remains a replica.
+heartbeats and leases seem to have expired. So such a host coordinates nothing. As a replica it may be as good as down,
+since hosts drop each other's messages if these seem overdue.
 
     ask the next host ── it agrees with the last vote ──► its time
             └── it does not ──► vote: ask all hosts ────► the median; this node's clock breaks a tie
@@ -100,5 +101,6 @@ class RingClock:
 
 
 def _describe(ahead_s: float) -> str:
-    side = "ahead of" if ahead_s > 0 else "behind"
-    return f"its clock is {abs(ahead_s):.0f} s {side} the other Cassandra nodes'. Synchronize it (chrony or ntpd)."
+    """The time of a running Cassandra never goes back: it stands still until the corrected clock has caught up."""
+    side, then = ("ahead of", ", and restart that node") if ahead_s > 0 else ("behind", "")
+    return f"its clock is {abs(ahead_s):.0f} s {side} the other Cassandra nodes'. Synchronize it{then}."
