@@ -1,14 +1,19 @@
 """The audit's reader finds each message once, behind more tombstones than Cassandra passes in one read."""
 
 import asyncio
+from hashlib import md5
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.events import address_text
-from cqs.store.cassandra import Options, tombstones
-from spark_jobs.stores.cassandra_slices import ROWS, SAMPLES_PER_SLICE, read_messages
+from cqs.ids import text_of
+from cqs.layout import Layout
+from cqs.store.cassandra import CassandraStore, Options, tombstones
+from spark_jobs.stores.cassandra_slices import ROWS, SAMPLES_PER_SLICE, list_shards, read_messages
 from tests.cassandra_server import Ring
-from tests.contract.cassandra.home import ask
+from tests.contract.cassandra.home import OnCassandra, ask
+from tests.contract.store.home import Maker
 from tests.needs import needs
 from tests.spark.stores.keyspaces import log_in
 
@@ -39,3 +44,22 @@ def test_tombstones_hide_nothing_and_with_samples_cause_no_warning(
 
     assert [one["address"] for one in found] == [address_text(at, 1) for at in live]
     assert (cassandra_ring.read_warnings() == before) is has_samples
+
+
+@needs("java", "mvn")
+@pytest.mark.slow
+class TestWithAStore(OnCassandra):
+    async def test_it_finds_the_messages_of_every_shard(
+        self, cassandra_ring: Ring, keyspace: Options, store: CassandraStore, make: Maker
+    ) -> None:
+        queues = [make.queue("plain"), replace(make.queue("sharded"), layout=Layout(extent=2))]
+        expected = set()
+        for queue in queues:
+            for shard in (await store.create(queue)).list_shards():
+                await store.append(shard, [message := make.message()])
+                expected.add((text_of(message.address), queue.uid, md5(message.body.encode()).hexdigest()))
+        login = log_in(cassandra_ring, keyspace.keyspace), keyspace.password
+
+        found = await asyncio.to_thread(lambda: list(read_messages(*login, list_shards(*login), list(range(ROWS)))))
+
+        assert len(expected) == 3 and {(one["address"], one["uid"], one["md5"]) for one in found} == expected
