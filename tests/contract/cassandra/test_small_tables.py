@@ -147,6 +147,17 @@ class TestSmallTables(OnTwoNodes):
         assert sent.is_new and sent.sequence > released.sequence
         assert describe(await send(store, queue, make, ["id"])) == describe([sent])
 
+    async def test_a_claim_lives_ten_minutes_and_one_taken_over_outlives_the_key_that_an_older_node_wrote(
+        self, store, queue, make, clock, keyspace
+    ):
+        await send(store, queue, make, ["reused"])
+        clock.advance_ms(WINDOW_MS)
+
+        await send(store, queue, make, ["new", "reused"])
+
+        (new_s,), (reused_s,) = await ask(keyspace, f"SELECT TTL(at) FROM claims WHERE queue_uid = {queue.uid}")
+        assert 500 < new_s <= 600 and 800 < reused_s <= 900
+
     async def test_a_node_starts_after_many_queues_came_and_went(self, store, queue, make, home, clock):
         async def come_and_go(number):
             gone = await store.create(make.queue(f"q{number}"))

@@ -20,8 +20,10 @@ from cqs.store.cassandra.statements import Named, Write, whole
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.interface import Claim, Wanted
 
-TTL_MARGIN_MS = 600_000
+TTL_MARGIN_MS = 300_000
 """How much longer a row is kept than its window, to allow for clock skew."""
+TTL_MS_MIN = 600_000
+"""How long a notice is kept, which has no window."""
 
 Id = tuple[str, str]
 """(scope, deduplication id)"""
@@ -53,11 +55,13 @@ def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Wr
 
 
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
-    """Writes the claim into an empty place, or into that of `old`."""
+    """Writes the claim into an empty place, or into that of `old`. There it must outlive the row's key, which has the
+    TTL of its INSERT, and 0.5.0 made that TTL_MS_MIN longer than the window. A key without cells refuses all claims."""
     wish = one.wish
     address = (ids.key_of(wish.address), ids.tail_of(wish.address))
     key = (queue.shard_uid, queue.generation, wish.scope, wish.dedup_id)
-    ttl_s = max(1, (one.expires_ms - now_ms + TTL_MARGIN_MS) // 1_000)
+    margin_ms = TTL_MARGIN_MS if one.old is None else TTL_MS_MIN
+    ttl_s = max(TTL_MS_MIN, one.expires_ms - now_ms + margin_ms) // 1_000
     if one.old is None:
         return Write(cql.TAKE_CLAIM, (*key, *address, one.sequence, now_ms, one.expires_ms, ttl_s))
     old = (ids.key_of(one.old.address), ids.tail_of(one.old.address))
