@@ -285,12 +285,12 @@ class ClusterConnection:
         if its read times out: replicas drop the requests of a host whose clock is behind, as overdue."""
         session = self._opened()
         query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
-        execute = partial(asyncio.to_thread, session.execute, query, tuple(values) or None, 60.0)
+        execute = partial(session.execute, query, tuple(values) or None, 60.0)
         try:
             if len(self._pools()) > 1:
                 with suppress(InvalidRequest, Unauthorized, ReadTimeout):
-                    return list(await execute())
-            return list(await execute())
+                    return list(await asyncio.to_thread(execute))
+            return list(await asyncio.to_thread(execute))
         except Exception as error:
             raise translate_error(error, Kind.READ, self._place) from error
 
