@@ -20,7 +20,7 @@ from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, SKEW_MS_MAX
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.statements import Decision, Row, Statement, Write
+from cqs.store.cassandra.statements import Decision, Statement, Write
 from cqs.store.coordination import Announcement
 from cqs.store.interface import TargetGone, Wanted
 from cqs.testing.clock import ManualClock
@@ -73,21 +73,20 @@ async def test_a_write_of_which_one_attempt_had_no_answer_may_have_happened(
 
 
 class OnePartitionAway:
-    """A session that reads news, but fails for those of the next minute until `is_whole`."""
-
-    datacenter = "dc1"
+    """A session with news in two minutes. The second can't be read until it `is_whole`."""
 
     def __init__(self, minute: int) -> None:
-        self._minute = minute
+        self._news = {minute: "orders", minute + 1: "mails"}
         self.is_whole = False
 
-    async def all(self, _: Statement, values: Sequence[int]) -> list[Row]:
-        if values[0] > self._minute and not self.is_whole:
-            raise StoreUnavailable("no quorum")
-        return [("stamp",)] if values[0] == self._minute else []
+    async def all(self, statement: Statement, values: tuple[list[int]]) -> list[tuple[int, str]]:
+        return [(minute, f"stamp {minute}") for minute in values[0] if minute in self._news]
 
-    async def read(self, *_: object) -> list[Row]:
-        return [("stamp", "queue", "orders")]
+    async def read(self, statement: Statement, values: tuple[int, list[str]]) -> list[tuple[str, str, str]]:
+        minute, stamps = values
+        if minute == max(self._news) and not self.is_whole:
+            raise StoreUnavailable("no quorum")
+        return [(stamp, "queue", self._news[minute]) for stamp in stamps]
 
 
 async def test_news_that_was_read_while_other_news_could_not_be_is_heard_later() -> None:
@@ -99,7 +98,7 @@ async def test_news_that_was_read_while_other_news_could_not_be_is_heard_later()
         await coordination.read_announcements()
     session.is_whole = True
 
-    assert await coordination.read_announcements() == [Announcement("queue", "orders")]
+    assert await coordination.read_announcements() == [Announcement("queue", "orders"), Announcement("queue", "mails")]
     assert await coordination.read_announcements() == []
 
 
