@@ -52,7 +52,8 @@ def deploy(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
     """Runs a node with the code in `tree`, on a keyspace that this code has made. Raises ApiFailed."""
     environment = {"PYTHONPATH": str(tree.resolve()), "PYTHONSAFEPATH": "1"}
     flags = ["--cassandra", ring.nodes[0].address, "--cassandra-port", str(ring.port), "--cassandra-keyspace", name]
-    command = [sys.executable, "-m", "cqs", "schema", "apply", *flags]
+    command = [sys.executable, "-m", "cqs", "schema", "apply", "--keyspace", name]
+    command += ["--cassandra", f"{ring.nodes[0].address}:{ring.port}"]
     subprocess.run(command, env=os.environ | environment, stdout=subprocess.DEVNULL, check=True)
     with RedisProcess() as redis:
         node = ApiNode(name, ring.folder / name, free_port(), [*flags, "--redis", redis.url])
