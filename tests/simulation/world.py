@@ -37,7 +37,11 @@ CALM_S_MAX = 240
 sweep."""
 START_S_MAX = 60
 STEPS_SHOWN = 60
-_RARER_POLLS = {"cqs.service.revisibility.PAUSE_MAX_MS": 1_000, "cqs.node.statistics.LAG_PERIOD_S": 60.0}
+_RARER_POLLS = {
+    "cqs.service.revisibility.TURN_MS": 1_000,
+    "cqs.service.revisibility.PAUSE_MAX_MS": 1_000,
+    "cqs.node.statistics.LAG_PERIOD_S": 60.0,
+}
 """Idle polls would take most of the time."""
 _HASTY_DRAIN = {"cqs.service.shards.drain.GRACE_MS": 0, "cqs.service.shards.drain.STEP_S": 0.3}
 
