@@ -128,17 +128,13 @@ class _DryRun(connect.ClusterConnection):
             return
         names = [marker.name for marker in markers]
         table = f'"{self._options.keyspace}".{markers[0].table_name}'
-        where = " AND ".join(f"{column} = %s" for column in partition_key)
-        for ahead_ms in (-BEHIND_MS_MAX, REMOVAL_AHEAD_MS) if _TIMESTAMP in names else (None,):
-            using = ""
-            if ahead_ms is not None:
-                values[names.index(_TIMESTAMP)] = stamp = (self._clock.now_ms() + ahead_ms) * 1_000
-                using = f"USING TIMESTAMP {stamp}"
-            batch = BatchStatement(BatchType.UNLOGGED)
-            batch.add(prepared, values)
-            unused = [_make_unused(kind, key) for kind in partition_key.values()]
-            batch.add(f"DELETE FROM {table} {using} WHERE {where}", unused)
-            yield batch
+        where = " AND ".join(f"{column} = {_make_unused(kind, key)!r}" for column, kind in partition_key.items())
+        deletion = f"DELETE FROM {table} WHERE {where}"
+        for ahead_ms in (-BEHIND_MS_MAX, REMOVAL_AHEAD_MS) if _TIMESTAMP in names else ():
+            values[names.index(_TIMESTAMP)] = stamp = (self._clock.now_ms() + ahead_ms) * 1_000
+            deletion = f"DELETE FROM {table} USING TIMESTAMP {stamp} WHERE {where}"
+            yield deletion  # Alone, since Cassandra does not check the timestamps within a batch.
+        yield BatchStatement(BatchType.UNLOGGED).add(prepared, values).add(deletion)
 
     def _find_partition_key(self, marker: Any) -> dict[str, str]:
         """The types of its columns, by name, for the table of a bind marker."""
