@@ -31,11 +31,18 @@ class ScheduledSession:
     paused_until: int = 0
     large_budget: ByteBudget = field(default_factory=lambda: ByteBudget(CongestionWindow()))
 
+    @property
+    def datacenter(self) -> str:
+        return self.scheduler.real.datacenter
+
     async def read(self, *arguments):
         return await self.scheduler.submit(self, partial(self.scheduler.real.read, *arguments), is_write=False)
 
     async def pages(self, *arguments):
-        yield await self.scheduler.submit(self, partial(self.scheduler.real.all, *arguments), is_write=False)
+        yield await self.all(*arguments)
+
+    async def all(self, *arguments):
+        return await self.scheduler.submit(self, partial(self.scheduler.real.all, *arguments), is_write=False)
 
     async def write(self, writes, since_s=None):
         await self.scheduler.submit(self, partial(self.scheduler.real.write, writes), is_write=True)
