@@ -9,7 +9,7 @@ not depend on the message is done once for a group, and a call has no coroutine 
 
 Only writes that need nothing but a local commit join those of other groups. Any other group runs by itself as one
 batch, since it may wait or fail for reasons of its own. In a cluster every group does, so a queue whose Redis server or
-partition is slow holds up no other.
+partition is slow holds up no other. On a busy node, sends also wait for those of later iterations (`commit_delay`).
 
 The checks and rules are those of the dispatcher and the actions. A group that breaks one or must wait, and a receive
 that finds nothing, goes on in the dispatcher call by call. So the texts of errors, and waiting, exist only there, and
@@ -32,6 +32,7 @@ from cqs.api import urls
 from cqs.api.actions import batches, messages, parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.admission import weigh_entries
+from cqs.api.commit_delay import CommitDelay
 from cqs.api.dispatch import Dispatcher
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
@@ -110,6 +111,8 @@ class Pipeline:
         self._groups: list[_Group] = []
         self._newest: dict[tuple[str, int, str | bytes], _Group] = {}
         self._count = 0
+        self._commit_delay = None if self._engine.cluster.is_standalone else CommitDelay(loop.time)
+        self._delayed: dict[tuple[str, int, int], _Group] = {}
 
     def offer(self, connection: Connection, request: Request, head: Head) -> bool:
         """Whether it takes this POST."""
@@ -143,8 +146,10 @@ class Pipeline:
         return True
 
     def _flush(self) -> None:
-        started_ns = perf_counter_ns()
         groups, self._groups, self._newest, self._count = self._groups, [], {}, 0
+        self._serve(groups, perf_counter_ns(), self._commit_delay)
+
+    def _serve(self, groups: list[_Group], started_ns: int, delay: CommitDelay | None) -> None:
         sends: list[_Write] = []
         deletes: list[_Write] = []
         for group in groups:
@@ -154,7 +159,7 @@ class Pipeline:
                     self._begin_receives(group, queue, started_ns)
                 elif group.operation.name not in _SENDS:
                     self._begin_deletes(group, queue, deletes, started_ns)
-                else:
+                elif delay is None or not self._delay(group, queue, delay.get_s(queue.uid), started_ns):
                     if queue.pool is not None and len(group.calls) > 1:
                         groups += _split_off_keyed(group)
                     elif queue.settings.is_fifo and not self._engine.cluster.is_standalone:
@@ -166,6 +171,33 @@ class Pipeline:
         for writes, act in ((sends, self._send), (deletes, self._delete)):
             if writes:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
+
+    def _delay(self, group: _Group, queue: Queue, delay_s: float, started_ns: int) -> bool:
+        """Whether these sends are served later: with those that wait already, or after `delay_s`."""
+        key = group.operation.name, id(group.caller), queue.uid
+        waiting = self._delayed.get(key)
+        if waiting is None and delay_s and len(group.calls) < group.calls_max:
+            self._delayed[key] = group
+            self._start(self._serve_later(key, delay_s, started_ns), [group])
+        elif waiting is not None and len(waiting.calls) + len(group.calls) <= group.calls_max:
+            for call in group.calls:
+                call.connection.run = waiting.calls[0].connection.run
+            waiting.calls += group.calls
+        else:
+            return False
+        return True
+
+    async def _serve_later(self, key: tuple[str, int, int], delay_s: float, started_ns: int) -> None:
+        try:
+            await asyncio.sleep(delay_s)
+        finally:
+            group = self._delayed.pop(key)
+        self._serve([group], started_ns, None)
+
+    def _start_alone(self, write: _Write, queue: Queue, acting: Awaitable[list[_Output]], started_ns: int) -> None:
+        if self._commit_delay is not None:
+            acting = self._commit_delay.observe(queue.uid, acting)
+        self._start(self._commit([write], acting, started_ns), [write.group])
 
     def _start(self, serving: Coroutine[object, None, None], groups: Sequence[_Group]) -> None:
         run = run_eagerly(serving, self._loop)
@@ -205,7 +237,7 @@ class Pipeline:
         if send.is_joinable(engine, queue):
             joined.append(write)
         else:
-            self._start(self._commit([write], self._send([write]), started_ns), [group])
+            self._start_alone(write, queue, self._send([write]), started_ns)
 
     def _begin_deletes(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
         """Adds them to `joined`, or starts them."""
@@ -220,7 +252,7 @@ class Pipeline:
         if delete.is_joinable(self._engine, queue):
             joined.append(write)
         else:
-            self._start(self._commit([write], self._delete([write]), started_ns), [group])
+            self._start_alone(write, queue, self._delete([write]), started_ns)
 
     def _create_permit(self, group: _Group) -> Permit:
         return self._dispatcher.admission.create_permit(

@@ -43,6 +43,8 @@ _RARER_POLLS = {
     "cqs.node.statistics.LAG_PERIOD_S": 60.0,
 }
 """Idle polls would take most of the time."""
+_BUSY_NODES = {"cqs.api.commit_delay.SIBLINGS_MIN": 0}
+"""A run has too few queues for a commit delay."""
 _HASTY_DRAIN = {"cqs.service.shards.drain.GRACE_MS": 0, "cqs.service.shards.drain.STEP_S": 0.3}
 
 
@@ -218,7 +220,7 @@ def simulate(seed: int, plan: Plan | None = None) -> Outcome:
     """`plan` takes the place of the one that the seed draws."""
     world = World(random.Random(seed), plan or draw_plan(seed))
     try:
-        with polling_rarely(), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
+        with polling_rarely(), _patching(_BUSY_NODES), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
             return Outcome(seed, world, world.run(world.play()))
     except Exception as error:
         error.add_note(f"Seed {seed}. To repeat: make simulate SEED={seed}")
