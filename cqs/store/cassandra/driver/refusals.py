@@ -20,12 +20,13 @@ QUIET_S = 15.0
 KEPT_S = 900.0
 """For a statement that is not sent to the host again."""
 _TABLE = re.compile(r"\b(?:FROM|INTO|UPDATE) ([\w.]+)")
-_PERMISSIONS_UNREAD = "Unable to perform authorization"
+_NO_RULE = re.compile("Unable to perform authorization|Key length of")
+"""The host could not read the permissions, or a client asked for a name that is longer than any key."""
 
 
 def is_refusal(error: object) -> bool:
     """Whether a coordinator refused the request by its rules, and so before it had any effect."""
-    return isinstance(error, InvalidRequest | Unauthorized) and _PERMISSIONS_UNREAD not in str(error)
+    return isinstance(error, InvalidRequest | Unauthorized) and not _NO_RULE.search(str(error))
 
 
 @dataclass(slots=True)
