@@ -4,7 +4,7 @@
     python -m benchmarks.cluster_cost --against ../release      # a checkout, measured in alternating rounds
 
 Each caller sends messages of 1 KiB, receives as many, and deletes them. A source tree has one node, one Redis server
-and a keyspace; the trees share one Cassandra node. What each process uses at rest is measured too, and subtracted.
+and a keyspace; the trees share one Cassandra node. The callers never pause, so the work at rest hardly counts.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -34,7 +33,6 @@ LOADS = {
     "batched": ("-clients=32", "-batch=10"),
     "FIFO": ("-clients=40", "-fifo-groups=1000", "-wait=1"),
 }
-REST_S = 5.0
 
 
 class Deployment(NamedTuple):
@@ -65,22 +63,14 @@ def deploy(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
             node.kill()
 
 
-def measure_rest(deployment: Deployment) -> Figures:
-    """Returns the cores that each process uses without a load."""
-    time.sleep(SETTLE_S)
-    start = deployment.read_cpu_s()
-    time.sleep(REST_S)
-    return {part: (cpu_s - start[part]) / REST_S for part, cpu_s in deployment.read_cpu_s().items()}
-
-
-def measure(deployment: Deployment, load: str, seconds: float, rest: Figures) -> Figures:
+def measure(deployment: Deployment, load: str, seconds: float) -> Figures:
     """Measures one window. Raises LoadFailed, or AssertionError if a call failed or a message came twice."""
     command = [str(downloads.load_generator()), f"-endpoint={deployment.endpoint}", *LOADS[load]]
     command += ["-sign", f"-warmup={SETTLE_S}s", f"-duration={seconds}s"]
     result, start, end = run_load(command, lambda _: deployment.read_cpu_s())
     assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
     rate = mean(result.calls[call].messages_per_s for call in ("send", "receive", "delete"))
-    cores = {part: (end[part] - start[part]) / result.seconds - rest.get(part, 0) for part in start}
+    cores = {part: (end[part] - start[part]) / result.seconds for part in start}
     return {"messages/s": rate} | {f"{part} µs": 1e6 * used / rate for part, used in cores.items()}
 
 
@@ -110,14 +100,11 @@ def main() -> None:
     with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
         deployments = {name: stack.enter_context(deploy(ring, name, tree)) for name, tree in trees.items()}
         for load in rounds:
-            measure(deployments["own"], load, options.warm_up / len(rounds), {})
-        rests = {name: measure_rest(one) for name, one in deployments.items()}
-        least = min(rest["Cassandra"] for rest in rests.values())  # One process serves both trees.
-        say(f"cores at rest: {rests}")
+            measure(deployments["own"], load, options.warm_up / len(rounds))
         for number in range(options.rounds):
             for load, by_tree in rounds.items():
                 for name in reversed(trees) if number % 2 else trees:
-                    found = measure(deployments[name], load, options.seconds, rests[name] | {"Cassandra": least})
+                    found = measure(deployments[name], load, options.seconds)
                     by_tree[name].append(found)
                     say(f"{load}, {name}: " + ", ".join(f"{one:,.0f} {title}" for title, one in found.items()))
     table.save(parser, [summarize(load, *by_tree.values()) for load, by_tree in rounds.items()])
