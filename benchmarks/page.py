@@ -117,8 +117,8 @@ ratio to one node. It can exceed the number of nodes, probably because a lone no
 The other rows count **requests / rows / bytes**, with all nodes in one process, one Redis server, and 14 active queues
 for each node. The rate is so low that no calls share a request, and with many queues nearly every message pays for two
 writes that a node makes at most once a minute for a queue. At 70 nodes that process was nearly saturated, so periodic
-work is undercounted by up to a fifth. The cluster's guide [computes sizes](../guides/cluster.md#size) from these
-figures.
+work is undercounted by up to a fifth. The cluster's guide has the
+[CPU time of a message](../guides/cluster.md#size).
 
 {growth}
 

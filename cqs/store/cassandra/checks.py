@@ -195,7 +195,7 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
         yield error(
             part,
             found.schema_problem,
-            "cqs schema apply --replicas DC=3, or use the version of CQS that made the keyspace",
+            "cqs schema apply (for a new keyspace with --replicas DC=3), or use the version of CQS that made it",
         )
     if found.unread:
         yield error(part, found.unread, _to_read(options, found))
