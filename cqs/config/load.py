@@ -27,6 +27,7 @@ S = TypeVar("S", bound=Schema)
 _PREFIX = "CQS_"
 _FILE_VARIABLE = "CQS_CONFIG"
 _NO_SETTINGS = (_FILE_VARIABLE, "CQS_ENDPOINT", "CQS_ZERO_HOP")
+_UPLOADED_FILE_AGE_MS = 30_000
 _FILE = values.path("file", "the path of a file")
 _KUBERNETES = re.compile(r"CQS_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?)")
 _KUBERNETES_PORT = re.compile(r"(tcp|udp|sctp)://\S+")
@@ -56,6 +57,9 @@ class Loaded(Generic[S]):
 def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None) -> Loaded[Config]:
     """`flags`: by setting name, as given on the command line (absent or None = not given). Raises ConfigError."""
     loaded = load_schema(Config, flags, environ, file)
+    if loaded.config.journaling.journal_url and loaded.origins["journal_file_age"] == "default":
+        journaling = replace(loaded.config.journaling, journal_file_age_ms=_UPLOADED_FILE_AGE_MS)
+        loaded = replace(loaded, config=replace(loaded.config, journaling=journaling))
     behaviour = loaded.config.behaviour
     in_file = {queue.name for queue in loaded.queues if queue.account == behaviour.account}
     names = [name for name in dict.fromkeys(behaviour.queues) if name not in in_file]

@@ -460,6 +460,11 @@ class Monitoring:
         values.path("folder", "the path of a folder"),
         "Directory of the audit reports that the console shows. Empty: reports in data_dir.",
     )
+    audit_url: str = setting(
+        "",
+        values.base_url(),
+        "URL of the port that `cqs audit stream --metrics-port` serves; the console shows its verdict.",
+    )
     queue_series: int = setting(
         500,
         values.integer(0, 100_000),
@@ -484,6 +489,12 @@ class Journaling:
         values.path("folder", "the path of a folder"),
         "Directory of the journal. Empty: journal in data_dir. in_memory needs it.",
     )
+    journal_url: str = setting(
+        "",
+        values.archive_url(),
+        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional "
+        "dependency s3; the AWS_* variables give its credentials, region and endpoint.",
+    )
     journal_node: str = setting(
         "",
         values.text("name", pattern=r"[A-Za-z0-9._-]{0,64}", expects="up to 64 letters, digits, dots and dashes"),
@@ -496,7 +507,9 @@ class Journaling:
         64_000_000, values.size(10_000, 1_000_000_000), "Size at which a journal file is closed and compressed."
     )
     journal_file_age_ms: int = setting(
-        600_000, values.duration(1_000, 24 * _HOUR_MS), "Age at which a journal file is closed and compressed."
+        600_000,
+        values.duration(1_000, 24 * _HOUR_MS),
+        "Age at which a journal file is closed and compressed. With journal_url, the default is 30s.",
     )
     journal_max: int = setting(
         10_000_000_000,

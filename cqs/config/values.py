@@ -31,6 +31,7 @@ _PLACE = re.compile(
 """A server's address, as far as it surely holds no password."""
 _PLACE_PAIR = re.compile(r"(host|hostaddr|port|dbname|sslmode)=[A-Za-z0-9._/:,-]+")
 _POSTGRES_URL = re.compile(r"postgres(ql)?://\S*")
+_S3_URL = re.compile(r"s3://[A-Za-z0-9._-]+(/[A-Za-z0-9._=-]+)*/?")
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5}|:\*)?|null|\*")
 
 
@@ -282,6 +283,18 @@ def base_url() -> Kind:
         return given.rstrip("/")
 
     return Kind("URL", 'a URL such as "https://queues.example.org"', read)
+
+
+def archive_url() -> Kind:
+    """`s3://bucket/prefix`, or the path of a folder; "" for none. A refused value is not shown: it may hold a key."""
+    folder = path("URL", 'a URL such as "s3://bucket/prefix", or the path of a folder')
+
+    def read(given: object) -> object:
+        if isinstance(given, str) and re.match(r"\W*\w+:", given) and not _S3_URL.fullmatch(given):
+            raise ValueError
+        return folder.read(given)
+
+    return replace(folder, read=read, is_secret=True, mask=str, brief=None)
 
 
 def show_size(value: object) -> str:
