@@ -17,6 +17,11 @@ def main(given: Sequence[str]) -> int:
     if not given or given[0] not in _JOBS:
         sys.stderr.write(f"audit: name one of {', '.join(_JOBS)} first\n")
         return 2
+    if any(word.partition("=")[0] == "--remote" for word in given):
+        from spark_jobs.common.session import NO_CONNECT
+
+        sys.stderr.write(f"audit: {NO_CONNECT}\n")
+        return 2
     return int(import_module(f"spark_jobs.{_JOBS[given[0]]}").main(given[1:], prog=f"cqs audit {given[0]}"))
 
 

@@ -19,6 +19,7 @@ import pyspark
 from py4j.protocol import Py4JError
 from pyspark.sql import SparkSession
 
+from spark_jobs.common.errors import JobError
 from spark_jobs.common.files import is_url, local_journal
 
 IS_SPARK_3 = pyspark.__version__.startswith("3.")
@@ -32,6 +33,10 @@ _INSTALLATION = hashlib.sha256(os.fsencode(os.path.realpath(pyspark.__file__))).
 ARCHIVE = Path(_CACHE if os.path.isabs(_CACHE) else os.path.expanduser("~/.cache"), "cqs", f"spark-{_INSTALLATION}.jsa")
 """The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them. An archive fits the jars of one
 installation."""
+NO_CONNECT = (
+    "Spark Connect is not supported, since the audit needs the driver's JVM: run it without SPARK_REMOTE, --remote or "
+    "spark.api.mode=connect, and reach a cluster with --master or `cqs audit bundle`."
+)
 _SILENCE_S_MAX = 2.0
 JAVA_OPTIONS = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
@@ -108,8 +113,17 @@ def _bytes_of(path: Path, since_s: float) -> int:
 
 
 def is_submitted() -> bool:
-    """Whether the process was started by `spark-submit`."""
-    return "SPARK_ENV_LOADED" in os.environ
+    """Whether the process was started by `spark-submit`. In YARN's cluster mode none of Spark's shell scripts runs
+    before the driver, and the only sign is the port of the JVM that has started it."""
+    return "PYSPARK_GATEWAY_PORT" in os.environ or "SPARK_ENV_LOADED" in os.environ
+
+
+def _is_connect() -> bool:
+    """Whether PySpark would make a Spark Connect session. `spark-submit --remote` sets SPARK_REMOTE."""
+    if "SPARK_REMOTE" in os.environ or "SPARK_CONNECT_MODE_ENABLED" in os.environ:
+        return True
+    mode = os.environ.get("SPARK_API_MODE", "").lower()
+    return mode == "connect" or (mode != "classic" and os.environ.get("SPARK_CONNECT_MODE") == "1")
 
 
 def is_local(master: str) -> bool:
@@ -120,7 +134,7 @@ def is_local(master: str) -> bool:
 def qualify(path: str) -> str:
     """The path, such that Python and Spark mean the same by it. Under `spark-submit`, one without a scheme is on the
     cluster's default file system, and becomes a URL unless that is the local one. Needs no session."""
-    if is_url(path) or not is_submitted():
+    if is_url(path) or not is_submitted() or _is_connect():
         return path
     pyspark.SparkContext._ensure_initialized()
     jvm: Any = pyspark.SparkContext._jvm
@@ -141,7 +155,10 @@ def start_session(
 ) -> SparkSession:
     """A new session, or the one that is already running; `settings` are applied on top. Workers use this interpreter;
     another one would lack its packages. Sums wrap around: one damaged number, up to 2⁶³, must not end a job. `classes`:
-    the JVM's option about an archive of its classes; None: it maps the one that is kept."""
+    the JVM's option about an archive of its classes; None: it maps the one that is kept. Raises JobError under
+    Spark Connect."""
+    if _is_connect():
+        raise JobError(NO_CONNECT)
     wanted = REQUIRED | dict(settings or {})
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
     builder = SparkSession.builder.appName(f"cqs-{name}")

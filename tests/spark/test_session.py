@@ -1,0 +1,55 @@
+"""A job in a Spark that somebody else has set up."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pyspark
+import pytest
+
+from spark_jobs import cli
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.session import NO_CONNECT, start_session
+from tests.needs import needs
+from tests.unit.sources import ROOT
+
+HOME = Path(pyspark.__file__).parent
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("SPARK_REMOTE", "local"), ("SPARK_API_MODE", "connect"), ("SPARK_CONNECT_MODE", "1")]
+)
+def test_spark_connect_is_refused(monkeypatch, name, value):
+    monkeypatch.setenv(name, value)
+
+    with pytest.raises(JobError, match="Spark Connect is not supported"):
+        start_session("test")
+
+
+@pytest.mark.parametrize("job", ["batch", "stream"])
+@pytest.mark.parametrize("words", [[], ["--remote", "local"]])
+def test_a_command_says_so_in_one_sentence(tmp_path, monkeypatch, capsys, job, words):
+    monkeypatch.setattr(cli, "exit_on_crash", lambda: None)
+    monkeypatch.setenv("SPARK_REMOTE", "local")
+    (tmp_path / "a.jsonl.gz").touch()
+
+    assert cli.main([job, str(tmp_path), f"--output={tmp_path}/output", *words]) == 2
+    assert capsys.readouterr().err == f"audit: {NO_CONNECT}\n"
+
+
+@pytest.mark.extended
+@needs("java")
+def test_a_driver_that_is_started_as_yarn_does_keeps_its_master(tmp_path):
+    """YARN's application master calls PythonRunner, with the settings as system properties."""
+    job = tmp_path / "job.py"
+    job.write_text("from spark_jobs.common.session import *\nprint('master', start_session('a').sparkContext.master)")
+    options = "-Dspark.master=local[1]", "-Dspark.ui.enabled=false", "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED"
+    words = "java", *options, "-cp", f"{HOME}/jars/*", "org.apache.spark.deploy.PythonRunner", job, ""
+    environ = os.environ | {"PYSPARK_PYTHON": sys.executable, "PYTHONPATH": str(ROOT), "SPARK_LOCAL_IP": "127.0.0.1"}
+
+    done = subprocess.run(words, env=environ, cwd=tmp_path, capture_output=True, text=True, timeout=100)
+
+    assert "master local[1]\n" in done.stdout, done.stdout + done.stderr
