@@ -73,6 +73,7 @@ async def _shut_down(application: web.Application) -> None:
     await application[CONSOLE].jobs.end()
     await application[CONSOLE].health.end()
     await application[CONSOLE].remote_nodes.end()
+    await application[CONSOLE].live_audit.end()
 
 
 async def _to_root(request: web.Request) -> web.StreamResponse:

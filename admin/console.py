@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from aiohttp import web
@@ -23,8 +24,9 @@ from .security.session import Sessions
 from .security.throttle import Throttle
 from .state.jobs import Jobs
 from .state.journal_search import JournalSearches
+from .state.live_audit import NOT_ANSWERED, LiveAudit, fetch_live_audit
 from .state.pending import PendingChanges
-from .state.probes import HealthProbe, RemoteNodesProbe
+from .state.probes import HealthProbe, Probe, RemoteNodesProbe
 from .state.recent_events import RecentEvents
 from .state.result_cache import ResultCache
 
@@ -61,6 +63,10 @@ class About:
     """The server's current degradations, as the sentences that /ready reports."""
     nodes: Nodes | None = None
     """Asks which nodes are alive; None = this is the only one."""
+    journal_url: str = ""
+    audit_url: str = ""
+    """The port of the streaming audit, which is asked with `metrics_token`; "" = there is none."""
+    metrics_token: str = field(default="", repr=False)
 
     @property
     def is_enforced(self) -> bool:
@@ -82,6 +88,7 @@ class Console:
     pending_changes: PendingChanges
     health: HealthProbe
     remote_nodes: RemoteNodesProbe
+    live_audit: Probe[LiveAudit]
     result_cache: ResultCache
     searches: JournalSearches
     assets: Assets
@@ -132,6 +139,7 @@ def make_console(
         pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
         health=HealthProbe(engine),
         remote_nodes=RemoteNodesProbe(engine),
+        live_audit=Probe(partial(fetch_live_audit, about.audit_url, about.metrics_token), engine.clock, NOT_ANSWERED),
         result_cache=ResultCache(),
         searches=JournalSearches(),
         assets=resources.assets,

@@ -38,7 +38,7 @@ READ_MAX = 50
 READ_BYTES_MAX = 4_000_000
 DRILLS_MAX = 200
 T = TypeVar("T")
-_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
+VERDICT_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -202,14 +202,14 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
     found = []
     for report in figures[:READ_MAX]:
         parsed = _decoded(read(report.name), _Summary)
-        if parsed is not None and parsed.verdict.state in _KINDS:
+        if parsed is not None and parsed.verdict.state in VERDICT_KINDS:
             page = PurePosixPath(report.name).with_name(PAGE).as_posix()
             found.append(
                 Audit(
                     name=page if page in names else report.name,
                     title=parsed.title or PurePosixPath(report.name).parent.as_posix(),
                     verdict=parsed.verdict.state,
-                    kind=_KINDS[parsed.verdict.state],
+                    kind=VERDICT_KINDS[parsed.verdict.state],
                     acknowledged=parsed.totals.acknowledged,
                     lost=parsed.verdict.lost,
                     duplicates=parsed.totals.duplicates,

@@ -4,6 +4,7 @@ They cover all accounts, so only users of the server's own account may see them.
 from __future__ import annotations
 
 import asyncio
+import shlex
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -26,6 +27,7 @@ from ..queries.reports import (
 from ..security.headers import REPORT_POLICY
 
 SHOWN_AS_TEXT_MAX = 400_000
+LIVE_ROWS_MAX = 20
 
 
 class _Listing(NamedTuple):
@@ -44,7 +46,20 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
         listing = await context.console.result_cache.get(
             "reports", lambda: _list_in_thread(directory), is_fresh=not context.is_refresh
         )
-    return context.page("reports.html", listing=listing, directory=str(directory or ""))
+    about = context.console.about
+    live = await context.console.live_audit.get() if about.audit_url else None
+    losses = live.figures.lost if live and live.figures else ()
+    journal = shlex.quote(str(about.journal_url or about.journal or "JOURNAL_DIR"))
+    return context.page(
+        "reports.html",
+        listing=listing,
+        directory=str(directory or ""),
+        live=live,
+        losses=[one for one in losses if context.viewer.sees(one.account or "")],
+        rows_max=LIVE_ROWS_MAX,
+        verdict_kinds=reports.VERDICT_KINDS,
+        stream_command=f"cqs audit stream {journal} --output audit --metrics-port 9325",
+    )
 
 
 async def _list_in_thread(directory: Path) -> _Listing:

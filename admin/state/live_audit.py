@@ -1,0 +1,88 @@
+"""The verdict of the streaming audit, fetched from the port that `audit_url` names."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Annotated, Literal
+
+import aiohttp
+import msgspec
+
+TIMEOUT_S = 5
+BYTES_MAX = 20_000_000
+STALE_MS = 900_000
+"""Even an idle server finishes a journal file every ten minutes by default."""
+_Time = Annotated[int, msgspec.Meta(ge=0, lt=10**14)]
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    state: Literal["proven", "unproven", "violated"]
+    reasons: tuple[str, ...] = ()
+
+
+class Totals(msgspec.Struct, frozen=True):
+    acknowledged: int = 0
+    waiting: int = 0
+    lost: int = 0
+    perhaps_ended: int = 0
+    duplicates: int = 0
+
+
+class Loss(msgspec.Struct, frozen=True):
+    kind: str
+    account: str | None = None
+    queue: str | None = None
+    message_id: str | None = None
+
+
+class Figures(msgspec.Struct, frozen=True):
+    """The part of `figures.json` that the console shows. It covers all accounts."""
+
+    verdict: Verdict
+    totals: Totals
+    lost: tuple[Loss, ...] = ()
+    read_until_ms: _Time = 0
+
+    def is_stale(self, now_ms: int) -> bool:
+        return now_ms - self.read_until_ms > STALE_MS
+
+
+class LiveAudit(msgspec.Struct, frozen=True):
+    """Either the figures, or the rest of a sentence that says why the audit gave none."""
+
+    figures: Figures | None = None
+    problem: str = ""
+
+
+NOT_ANSWERED = LiveAudit(problem="has not answered yet")
+
+
+async def fetch_live_audit(url: str, token: str) -> LiveAudit:
+    """Takes at most TIMEOUT_S, and does not raise. `token` is the metrics token, or ""."""
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    try:
+        async with (
+            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)) as session,
+            session.get(f"{url.rstrip('/')}/figures.json", headers=headers, allow_redirects=False) as response,
+        ):
+            return await _parse_response(response)
+    except (aiohttp.ClientError, OSError, ValueError):
+        return LiveAudit(problem="can't be reached")
+
+
+async def _parse_response(response: aiohttp.ClientResponse) -> LiveAudit:
+    if response.status == HTTPStatus.NO_CONTENT:
+        return LiveAudit(problem="is running, but has not read a journal file yet")
+    if response.status == HTTPStatus.UNAUTHORIZED:
+        return LiveAudit(problem="does not accept this server's metrics_token")
+    if response.status != HTTPStatus.OK:
+        return LiveAudit(problem=f"answered with HTTP status {response.status}")
+    content = bytearray()
+    async for chunk in response.content.iter_any():
+        content += chunk
+        if len(content) > BYTES_MAX:
+            return LiveAudit(problem=f"sent more than {BYTES_MAX:,} bytes")
+    try:
+        return LiveAudit(msgspec.json.decode(content, type=Figures))
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return LiveAudit(problem="sent something other than an audit's figures")
