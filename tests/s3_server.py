@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 import subprocess
 import time
@@ -15,9 +16,10 @@ from benchmarks.downloads import moto_python
 _START_S_MAX = 120
 
 
-@dataclass(frozen=True)
+@dataclass
 class S3Server:
     port: int
+    process: subprocess.Popen[bytes] | None = None
 
     @property
     def environment(self) -> dict[str, str]:
@@ -29,6 +31,15 @@ class S3Server:
             "AWS_REGION": "us-east-1",
             "AWS_EC2_METADATA_DISABLED": "true",
         }
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Meanwhile it accepts connections, and answers nothing."""
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def create_bucket(self, name: str) -> str:
         """Returns its URL."""
@@ -47,6 +58,7 @@ def serve_s3() -> Iterator[S3Server]:
         server = S3Server(free.getsockname()[1])
     command = [python, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(server.port)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        server.process = process
         try:
             deadline_s = time.monotonic() + _START_S_MAX
             while True:

@@ -19,6 +19,7 @@ from cqs.config import Config, Loaded
 from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
+from cqs.journal.archive import open_archive
 from cqs.node import bootstrap
 from cqs.queue import Queue
 from cqs.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
@@ -38,7 +39,9 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
         _refusal(lambda: check_workers(config)),
         _refusal(lambda: backends.build_backend(config, clock)),
         await _late_refusal(_try_tracing(config)),
-        _refusal(lambda: wiring.build_journal(config, clock)),
+        _refusal(lambda: wiring.build_journal(config, clock))
+        or _refusal(lambda: wiring.build_uploader(config, clock))
+        or _probe_archive(config.journaling.journal_url),
     ]
     users = stored.identities if stored is not None else Identities(version=0)
     found.append(_refusal(lambda: identities.check_data_keys(config, users)))
@@ -48,6 +51,22 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
     if stored is not None:
         found += await _check_declared(loaded, stored.queues, clock)
     return [one for one in found if one is not None]
+
+
+def _probe_archive(url: str) -> Finding | None:
+    if not url:
+        return None
+    part = f"journal_url {url}"
+    try:
+        open_archive(url).probe()
+    except OSError as failure:
+        remedy = (
+            "check the bucket, the AWS_* variables and the permission s3:PutObject"
+            if url.startswith("s3://")
+            else "create or mount the folder, and let this user write to it"
+        )
+        return error(part, f"can't be written: {failure.strerror or failure}", remedy)
+    return ok(part, "can be written")
 
 
 def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:

@@ -4,6 +4,7 @@ server.
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.open     being written, locked (flock) by its writer
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.gz       finished
     ….jsonl.gz.part                                           being compressed
+    .….jsonl.gz.uploaded                                      empty: that file is in the archive
 
 A file becomes `.gz` in one rename, after fsync. An unlocked `.open` file was left by a process that died or by a full
 disk: it is finished as it is, without a closing line, from which readers see the gap. If it is empty, it is deleted:
@@ -37,6 +38,7 @@ _NAME = re.compile(
     r"(?P<node>[A-Za-z0-9._-]{1,64})\.(?P<start>\d{8}T\d{9})\.(?P<incarnation>[0-9a-f]{13})\.(?P<file>\d{6,})"
     r"\.jsonl(?P<end>\.open|\.gz)"
 )
+_MARK = ".{}.uploaded"
 _COPY_BYTES = 1 << 20
 _LEVEL = 1
 """A third of the time that zlib takes, and fewer bytes."""
@@ -53,6 +55,8 @@ class JournalFile:
     file: int
     is_finished: bool
     size: int
+    modified_ms: int = 0
+    is_uploaded: bool = False
 
     @property
     def order(self) -> tuple[str, str, int]:
@@ -76,18 +80,28 @@ def find_files(folder: Path) -> list[JournalFile]:
     found: list[JournalFile] = []
     if not folder.is_dir():
         return found
-    for path in folder.iterdir():
-        match = _NAME.fullmatch(path.name)
+    names = set(os.listdir(folder))
+    for name in names:
+        match = _NAME.fullmatch(name)
         if match is not None:
             with contextlib.suppress(FileNotFoundError):
-                size = path.stat().st_size
+                path = folder / name
+                status = path.stat()
                 is_finished = match["end"] == ".gz"
                 found.append(
                     JournalFile(
-                        path, match["node"], match["start"], match["incarnation"], int(match["file"]), is_finished, size
+                        path,
+                        match["node"],
+                        match["start"],
+                        match["incarnation"],
+                        int(match["file"]),
+                        is_finished,
+                        status.st_size,
+                        status.st_mtime_ns // 1_000_000,
+                        _MARK.format(name) in names,
                     )
                 )
-    return sorted(found, key=lambda file: file.order)
+    return sorted(found, key=lambda file: (file.order, file.path.name))
 
 
 def find_predecessor(folder: Path, node: str, incarnation: str) -> str:
@@ -101,19 +115,45 @@ def finish_leftovers(folder: Path) -> int:
     return sum(_finish(file.path) for file in find_files(folder) if not file.is_finished)
 
 
-def prune(folder: Path, bytes_max: int) -> tuple[int, int]:
-    """Deletes the oldest finished files until the rest takes at most `bytes_max`; returns the files and bytes
-    deleted."""
+def prune(folder: Path, bytes_max: int, *, counts_uploaded: bool = False) -> tuple[int, int]:
+    """Deletes the oldest finished files, uploaded ones first, until the rest takes at most `bytes_max`. Returns the
+    files and bytes deleted, by default only those that are now lost to an audit."""
     finished = [file for file in find_files(folder) if file.is_finished]
     excess = sum(file.size for file in finished) - bytes_max
     files = freed = 0
-    for file in finished:
-        if freed >= excess:
+    for file in sorted(finished, key=lambda file: not file.is_uploaded):
+        if excess <= 0:
             break
-        file.path.unlink(missing_ok=True)
-        files += 1
-        freed += file.size
+        delete(file.path)
+        excess -= file.size
+        if counts_uploaded or not file.is_uploaded:
+            files += 1
+            freed += file.size
     return files, freed
+
+
+def delete(path: Path) -> None:
+    """Deletes a finished file and its mark. Raises OSError."""
+    path.unlink(missing_ok=True)
+    _mark_of(path).unlink(missing_ok=True)
+
+
+def is_uploaded(path: Path) -> bool:
+    """Whether the finished file is in the archive."""
+    return _mark_of(path).exists()
+
+
+def mark_uploaded(path: Path) -> None:
+    """Notes that the file is in the archive, or deletes it if the disk has no room for that. Raises OSError."""
+    try:
+        _mark_of(path).touch()
+        path.stat()  # It may have been pruned during its upload.
+    except OSError:
+        delete(path)
+
+
+def _mark_of(path: Path) -> Path:
+    return path.with_name(_MARK.format(path.name))
 
 
 def _finish(path: Path) -> bool:

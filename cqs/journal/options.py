@@ -21,6 +21,8 @@ class JournalOptions:
     buffer_bytes_max: int = 64_000_000
     has_digests: bool = True
     """Off for encrypted messages: a short body can be guessed from its digest."""
+    is_uploaded: bool = False
+    """An audit waits for the files, so the recorder must not wait for an idle core."""
 
     def packed(self) -> str:
         """As text, for the recorder's command line."""

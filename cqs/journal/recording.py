@@ -9,7 +9,8 @@ report says that the first file has begun, or why it can't.
 It runs only when a core is otherwise idle (SCHED_IDLE). With a mere nice value it kept SQLite's writer, which commits
 wait for, off its core for up to a millisecond each time: 7 % of the messages a second in batches. When there is no idle
 time at all, the server's buffer fills up, and what then does not fit is counted and reported; a server that stops takes
-it out of that class, where it may.
+it out of that class, where it may. A journal that is uploaded must arrive in time on a busy machine too, so its
+recorder gets a fair share of the CPU (SCHED_BATCH).
 """
 
 from __future__ import annotations
@@ -85,11 +86,15 @@ def _report(link: socket.socket, recorder: Recorder, trouble: str = "") -> None:
 
 
 def main() -> None:
-    """Runs the process, in idle time, until its server is gone."""
-    system.lower_priority()
+    """Runs the process until its server is gone."""
+    rules = JournalOptions.unpacked(sys.argv[2])
+    if rules.is_uploaded:
+        system.schedule_as_batch()
+    else:
+        system.lower_priority()
     gc.set_threshold(_GARBAGE_AFTER)
     with socket.socket(fileno=int(sys.argv[1])) as link:
-        serve(link, Recorder(JournalOptions.unpacked(sys.argv[2]), SystemClock(), random.Random()))
+        serve(link, Recorder(rules, SystemClock(), random.Random()))
 
 
 if __name__ == "__main__":

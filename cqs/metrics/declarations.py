@@ -235,6 +235,17 @@ JOURNAL_MISSING = _declare(
     "Events that are missing in this node's event journal; above 0, an audit is unproven. Only with "
     "journal = sampled or full.",
 )
+JOURNAL_UPLOAD_LAG = _declare(
+    "cqs_journal_upload_lag_seconds",
+    Kind.GAUGE,
+    "How long the oldest closed journal file has waited for its upload (only with journal_url).",
+)
+JOURNAL_UPLOAD_PENDING = _declare(
+    "cqs_journal_upload_pending_bytes",
+    Kind.GAUGE,
+    "Size of the closed journal files that wait for their upload; the same for all workers of a server. Beyond "
+    "journal_max the oldest are lost (only with journal_url).",
+)
 
 _CALL_BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 20.0)
 _CACHE_BOUNDS = (0.00001, 0.000025, 0.0001, 0.00025, 0.001, 0.0025, 0.01, 0.05, 0.25, 1.0)

@@ -44,8 +44,10 @@ from cqs.errors import CannotStart, ConfigError
 from cqs.event_listener import CompositeListener, EventListener
 from cqs.ids import Addresses
 from cqs.journal import recorder
+from cqs.journal.archive import open_archive
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
+from cqs.journal.uploader import Uploader
 from cqs.metrics.declarations import (
     BACKUP_AGE,
     CALLS_PIPELINED,
@@ -58,6 +60,8 @@ from cqs.metrics.declarations import (
     DISK_SIZE,
     GC_GRACE,
     JOURNAL_MISSING,
+    JOURNAL_UPLOAD_LAG,
+    JOURNAL_UPLOAD_PENDING,
     REPAIR_AGE,
     REQUEST_BYTES,
     STORE_SIZE,
@@ -96,6 +100,30 @@ def build_journal(config: Config, clock: Clock) -> Journal | None:
     if config.storage.is_in_memory and not config.journaling.journal_dir:
         raise ConfigError("journal: a server in memory has no data directory to keep it in; give journal_dir")
     return Journal(_journal_options(config), clock)
+
+
+def build_uploader(config: Config, clock: Clock) -> Uploader | None:
+    """The journal's uploader, not started yet; None without journal_url. Makes no request: a server starts while the
+    archive is away. Raises ConfigError."""
+    wanted = config.journaling
+    if not (url := wanted.journal_url):
+        return None
+    if build_journal(config, clock) is None:
+        raise ConfigError("journal_url: the journal is off, so there is nothing to upload; set journal to full")
+    if wanted.journal_max < wanted.journal_file_max:
+        raise ConfigError("journal_max: files could be deleted before their upload; give at least journal_file_max")
+    try:
+        open_archive(url)
+    except OSError as error:
+        raise ConfigError(f"journal_url: {error}") from error
+    return Uploader(_journal_options(config).folder, url, clock)
+
+
+def watch_uploader(metrics: NodeMetrics, uploader: Uploader | None) -> None:
+    """Adds the uploader's gauges, if there is one."""
+    if uploader is not None:
+        metrics.watch(JOURNAL_UPLOAD_LAG, lambda: uploader.lag_s)
+        metrics.watch(JOURNAL_UPLOAD_PENDING, lambda: uploader.backlog.size)
 
 
 def check_journal(config: Config) -> None:
@@ -137,6 +165,7 @@ def _journal_options(config: Config) -> JournalOptions:
         file_age_ms=wanted.journal_file_age_ms,
         disk_bytes_max=wanted.journal_max,
         has_digests=not config.security.is_encrypt_messages,
+        is_uploaded=bool(wanted.journal_url),
     )
 
 

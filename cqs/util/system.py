@@ -106,6 +106,13 @@ def lower_priority() -> None:
             os.nice(19)
 
 
+def schedule_as_batch() -> None:
+    """Keeps this process from preempting others when it wakes, where the system can. Its share of the CPU stays."""
+    with suppress(OSError):
+        if sys.platform != "darwin" and hasattr(os, "sched_setscheduler"):
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
 def restore_priority(pid: int) -> None:
     """Undoes that process's `lower_priority`. Only root may: else it stays as it is."""
     with suppress(OSError):

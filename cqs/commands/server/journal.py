@@ -123,7 +123,7 @@ def prune_files(folder: Path, keep: str) -> None:
     _refuse_missing(folder)
     try:
         finish_leftovers(folder)
-        count, freed = prune(folder, bytes_max)
+        count, freed = prune(folder, bytes_max, counts_uploaded=True)
     except OSError as error:
         raise CannotStart(f"{folder} can't be pruned: {error.strerror}.") from error
     click.echo(f"deleted {counted(count, 'file')}, {counted(freed, 'byte')}")

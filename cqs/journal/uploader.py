@@ -1,0 +1,104 @@
+"""The uploader's process (`cqs.journal.uploading`), seen from the server.
+
+It runs as long as the server does. So a pair's hand-over never waits for the archive, and a standby goes on uploading
+the files of its last term.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+import structlog
+
+from cqs.clock import Clock
+from cqs.journal.uploading import Backlog
+from cqs.util.child_process import Child
+
+RESTART_S = 1.0
+STOP_S_MAX = 120.0
+LATE_S = 60.0
+_log = structlog.get_logger("cqs.journal")
+
+
+class Uploader:
+    """Keeps the process running within `async with`, whose end waits for the last files. Belongs to one event loop."""
+
+    def __init__(self, folder: Path, url: str, clock: Clock) -> None:
+        self._folder = folder
+        self._url = url
+        self._clock = clock
+        self._child: Child | None = None
+        self._is_stopping = False
+        self._running: asyncio.Task[bool]
+        self.backlog = Backlog()
+
+    @property
+    def lag_s(self) -> float:
+        """How long the oldest finished file has waited."""
+        return max(0, self._clock.now_ms() - self.backlog.oldest_ms) / 1_000 if self.backlog.oldest_ms else 0
+
+    @property
+    def trouble(self) -> str:
+        """Why files wait, as sentences; "" = they don't."""
+        reason = self.backlog.failure or ("the storage is slow" if self.lag_s > LATE_S else "")
+        return reason and (
+            f"The event journal can't be uploaded to {self._url}: {reason}. Files wait on disk, within journal_max."
+        )
+
+    async def __aenter__(self) -> Uploader:
+        self._running = asyncio.create_task(self._keep_running())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._is_stopping = True
+        self._say_goodbye()
+        try:
+            is_complete = await asyncio.wait_for(self._running, STOP_S_MAX)
+        except TimeoutError:
+            is_complete = False
+        if not is_complete:
+            reason = self.backlog.failure or "the storage is slow"
+            _log.error("journal_not_uploaded", folder=str(self._folder), bytes=self.backlog.size, reason=reason)
+
+    async def _keep_running(self) -> bool:
+        """Returns after the stop, whether everything was uploaded."""
+        while True:
+            failure = await self._run_process()
+            if self._is_stopping:
+                return not failure
+            self._note(Backlog(self.backlog.size, self.backlog.oldest_ms or self._clock.now_ms(), failure))
+            await asyncio.sleep(RESTART_S)
+
+    async def _run_process(self) -> str:
+        """Returns how it failed, or ""."""
+        ended: asyncio.Queue[int] = asyncio.Queue()
+        try:
+            self._child = child = Child(
+                "cqs.journal.uploading",
+                [str(self._folder), self._url],
+                heard=lambda data: self._note(msgspec.json.decode(data, type=Backlog)),
+                ended=ended.put_nowait,
+            )
+        except OSError as error:
+            return f"its process can't be started ({error.strerror})"
+        try:
+            if self._is_stopping:
+                self._say_goodbye()
+            code = await ended.get()
+        finally:
+            child.kill()
+            self._child = None
+        return f"its process ended with exit code {code}" if code else ""
+
+    def _say_goodbye(self) -> None:
+        if self._child is not None:
+            self._child.send(b"goodbye")
+
+    def _note(self, backlog: Backlog) -> None:
+        if backlog.failure and not self.backlog.failure:
+            _log.warning("journal_upload_failed", url=self._url, reason=backlog.failure)
+        elif self.backlog.failure and not backlog.failure:
+            _log.info("journal_upload_resumed", url=self._url)
+        self.backlog = backlog
