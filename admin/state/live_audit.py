@@ -44,7 +44,8 @@ class Figures(msgspec.Struct, frozen=True):
     read_until_ms: _Time = 0
 
     def is_stale(self, now_ms: int) -> bool:
-        return now_ms - self.read_until_ms > STALE_MS
+        """Also if a wrong clock has put the latest event far ahead, which would hide a standstill."""
+        return abs(now_ms - self.read_until_ms) > STALE_MS
 
 
 class LiveAudit(msgspec.Struct, frozen=True):

@@ -57,6 +57,12 @@ async def test_a_proof_ends_when_the_audit_falls_behind_or_stops(desk, tmp_path,
     assert "can't be reached" in page.words and "proven" not in page.words
 
 
+async def test_an_event_from_the_future_keeps_no_proof_fresh(desk, tmp_path):
+    publish(desk, tmp_path, read_until_ms=desk.bench.clock.now_ms() + 2 * STALE_MS)
+
+    assert "out of date" in (await desk.get("/reports")).words
+
+
 async def test_an_audit_without_a_batch_has_no_verdict(desk):
     assert "has not read a journal file yet" in (await desk.get("/reports")).words
 
