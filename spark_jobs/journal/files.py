@@ -67,8 +67,9 @@ def find_abandoned_files(folders: Sequence[str], before_ms: int) -> list[Gap]:
     """The gaps of servers that were killed and not started again: their last files in these directories have no
     end, no process is writing to them or to others of the same incarnation, and what they contain is older than that
     time. A copy of a running server's file is no gap as long as it is renewed: an idle server, too, writes that it is
-    alive."""
-    unended = [(path, *_writer_of(path), _last_logged_ms(path)) for path in _find(folders, OPEN)]
+    alive. Nor is one that lies beside its finished form."""
+    paths = [path for path in _find(folders, OPEN) if not exists(f"{path.removesuffix('.open')}.gz")]
+    unended = [(path, *_writer_of(path), _last_logged_ms(path)) for path in paths]
     alive = {(node, name) for path, node, name, told_ms in unended if told_ms >= before_ms or _is_written(path)}
     return [
         Gap(GapKind.NO_END, node, incarnation, _to_url(path), None, told_ms or None, None)

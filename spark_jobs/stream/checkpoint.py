@@ -15,11 +15,11 @@ from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.staging import coalesce_if_small, local_frame, union_all
-from spark_jobs.journal.integrity import FileSummary
+from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
 from spark_jobs.journal.tables import QUEUE, STEPS, STORED
 from spark_jobs.stream.state import RECENT_MS
 
-VERSION = 2
+VERSION = 3
 _METADATA = "memory.json"
 _IN_ALL_VERSIONS = {"files", "latest_ms", "mark_ms", "settled_ms", "late_lines", "skew_ms"}
 
@@ -39,10 +39,20 @@ class StateMetadata:
     """The time of the latest sign that events are missing or late, other than a gap."""
     lost: list[dict[str, Any]] = field(default_factory=list)
     """The latest findings of lost and perhaps lost messages."""
+    skewed_ms: int = 0
+    """The latest time at which clocks differed by more than was allowed for."""
+    waiting_since_ms: int = 0
+    """Since when the mark has waited for overdue files; 0 = it does not."""
+    unread: list[Gap] = field(default_factory=list)
+    """The gaps of files that gave no line."""
+    violations: dict[str, int] = field(default_factory=dict)
+    """By kind: the wrong deliveries that no gap and no clock could explain when they were settled."""
 
     def with_skew(self, seen_ms: int, allowed_ms: int) -> StateMetadata:
         """Records a clock difference of this size."""
-        return replace(self, skew_ms=max(self.skew_ms, seen_ms)) if seen_ms > allowed_ms else self
+        if seen_ms <= allowed_ms:
+            return self
+        return replace(self, skew_ms=max(self.skew_ms, seen_ms), skewed_ms=self.latest_ms)
 
     @property
     def began_ms(self) -> int:
@@ -81,6 +91,7 @@ class StateDirectory:
     def read_metadata(self) -> StateMetadata:
         """Raises JobError for one that is damaged, or of an unknown version."""
         told = {name: value for name, value in self._read_json().items() if name not in ("version", "gone")}
+        told["unread"] = [Gap(**gap | {"kind": GapKind(gap["kind"])}) for gap in told.get("unread", ())]
         return StateMetadata(files=[FileSummary(**file) for file in told.pop("files", ())], **told)
 
     def read_steps(self) -> DataFrame:

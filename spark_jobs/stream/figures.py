@@ -9,18 +9,19 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from datetime import UTC, datetime
 from typing import Any
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.util.plural import counted
-from spark_jobs.checks.figures import GROUPS, KINDS, PERCENTILES, Grouping, add_up, divide, summarize
+from spark_jobs.checks.figures import GROUPS, HOUR_MS, KINDS, PERCENTILES, Grouping, add_up, divide, summarize
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.verdict import State, Verdict, decide_verdict, describe_loss
 from spark_jobs.common import files
 from spark_jobs.common.staging import collect_all, materialize, union_all
-from spark_jobs.journal.integrity import Integrity
+from spark_jobs.journal.integrity import Integrity, check_integrity
 from spark_jobs.journal.tables import QUEUE
 from spark_jobs.stream import state
 from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
@@ -134,6 +135,14 @@ def _judged(count: dict[str, Any], over: dict[str, int], metadata: StateMetadata
         text = f"{describe_loss(count['lost'], count['corrupted'])}: see `lost` in {FIGURES}"
         others = () if verdict.state is State.PROVEN else verdict.reasons
         verdict = Verdict(State.VIOLATED, count["lost"] + count["corrupted"], (text, *others))
+    if metadata.violations and verdict.state is not State.VIOLATED:
+        kinds = ", ".join(f"{kind}: {number}" for kind, number in sorted(metadata.violations.items()))
+        text = f"deliveries broke a rule while the journal was complete ({kinds})"
+        verdict = Verdict(State.VIOLATED, None, (text, *verdict.reasons))
+    if verdict.state is State.PROVEN and (running := check_integrity(metadata.files).gaps):
+        until = datetime.fromtimestamp(min(gap.from_ms or 0 for gap in running) / 1_000, UTC)
+        text = f"this holds until {until:%Y-%m-%d %H:%M:%S} UTC: later events of running servers are still to come"
+        verdict = replace(verdict, reasons=(*verdict.reasons, text))
     unsettled = sum(count[name] - over[name] for name in slow)
     doubts = (
         (
@@ -180,6 +189,10 @@ def _metrics(
     }
     series["cqs_audit_waiting"] = [({}, waiting)]
     series["cqs_audit_gaps"] = [({}, len(integrity.gaps))]
+    recent = [gap for gap in integrity.gaps if gap.until_ms is None or gap.until_ms > metadata.latest_ms - HOUR_MS]
+    series["cqs_audit_recent_gaps"] = [({}, len(recent))]
+    of_fifo = [metadata.violations.get(kind, 0) for kind in (Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)]
+    series["cqs_audit_fifo_violations"] = [({}, sum(of_fifo))]
     series["cqs_audit_bad_lines"] = [({}, integrity.bad)]
     series["cqs_audit_late_lines"] = [({}, metadata.late_lines)]
     series["cqs_audit_read_until_seconds"] = [({}, metadata.latest_ms / 1_000)]

@@ -35,6 +35,8 @@ from spark_jobs.journal.tables import QUEUE, event_in
 
 CERTAIN_AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE)
 CERTAIN_WHEN_CLOSED = (Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED)
+VIOLATIONS = (*CERTAIN_AT_ONCE, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
+"""The wrong deliveries."""
 _FOUND = (*CERTAIN_AT_ONCE, *CERTAIN_WHEN_CLOSED, Kind.LOST, Kind.PERHAPS_ENDED, Kind.LOST_TO_POP)
 COUNTS = (
     *("acknowledged", "received", "deleted", "ended_otherwise", "waiting", "held", "duplicates", "late", "overtaken"),
@@ -52,6 +54,13 @@ IS_SHARE = "contains(queue, ':')"
 RECENT_MS = 360_000
 """A deduplication ID is valid for five minutes; clocks may differ."""
 _EXACT_BITS = 11
+
+
+def clamp_times(steps: DataFrame, clock_ms: int, limit_ms: int) -> DataFrame:
+    """A step that is dated after the limit gets the time at which it is read, or it would not settle. Such a record of
+    the oldest message is left out, since it would cover messages that are not sent yet."""
+    kept = steps.where(f"at_ms <= {limit_ms} OR NOT {event_in(EventName.ALIVE)}")
+    return kept.withColumn("at_ms", F.expr(f"if(at_ms > {limit_ms}, {clock_ms}, at_ms)"))
 
 
 def mark_closed(messages: DataFrame, settled_ms: int) -> DataFrame:

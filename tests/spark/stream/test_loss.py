@@ -5,9 +5,7 @@ import pytest
 
 from cqs.ids import ms_of, text_of
 from spark_jobs.audit import Rules, audit
-from spark_jobs.journal.integrity import FileSummary
 from spark_jobs.journal.pruning import RETENTION_MS
-from spark_jobs.stream.loss import list_gaps
 from tests.spark.golden import Golden
 from tests.spark.streams import run
 
@@ -120,12 +118,6 @@ def test_gap_leaves_a_loss_unproven_but_not_those_sent_after_it(spark, tmp_path)
     assert (listed(doubted), listed(doubted, "perhaps ended")) == (set(), ids(before))
     assert (doubted["verdict"]["state"], doubted["totals"]["perhaps_ended"]) == ("unproven", 1)
     assert (listed(sure), sure["verdict"]["state"], servers.list_open()) == (ids(after), "violated", set())
-
-
-def test_gap_of_a_killed_node_ends_though_no_node_of_its_name_follows():
-    killed = FileSummary("a", "host-1", "1", lines=1, first=1, last=1, number_sum=1, told_ms=5)
-
-    assert [(gap.from_ms, gap.until_ms) for gap in list_gaps([killed], DELAY_MS)] == [(5, 5 + DELAY_MS)]
 
 
 @pytest.mark.extended

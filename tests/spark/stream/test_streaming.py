@@ -121,8 +121,8 @@ def test_delete_of_a_node_whose_clock_is_behind_is_no_resurrection(spark: SparkS
 def test_stream_refuses_another_version_in_a_line(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     golden = Golden(tmp_path / "journal", seed=1)
     golden.close()
-    path = find_files(tmp_path / "journal")[0].path
-    path.write_bytes(gzip.compress(gzip.decompress(path.read_bytes()).replace(b'{"v":2', b'{"v":9')))
+    for path in (tmp_path / "journal").glob("*.gz"):
+        path.write_bytes(gzip.compress(gzip.decompress(path.read_bytes()).replace(b'{"v":2', b'{"v":9')))
     command = [sys.executable, "-m", "spark_jobs.streaming", str(tmp_path / "journal"), "--once"]
 
     assert subprocess.run([*command, "--output", str(tmp_path / "out")], check=False).returncode == 2
