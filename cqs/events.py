@@ -119,7 +119,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     run: str = ""
     sender: str = ""
     index: int = -1
-    """`run`, `sender`, `index`: from the message attributes above."""
+    """`run`, `sender`, `index`: from the message attributes above. alive: `run` is the id of this server's run."""
     receiver_id: str = ""
     call: int = 0
     """Number of the first event of the same take: on a FIFO queue, groups the messages of one receive."""
@@ -152,6 +152,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     oldest_ms: int = 0
     """alive: a message that was reported in this queue before this time, and whose address is older than it too, is no
     longer in the store. It is the time in the lowest address of all shards, or that of the read if that is earlier."""
+    runs: str = ""
+    """alive: what this server has learned of the runs of all servers (`cqs.runs`)."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

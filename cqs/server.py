@@ -39,6 +39,7 @@ from cqs.journal.journal import Journal
 from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.node.oldest import OldestRecorder
+from cqs.node.runs import RunRecorder
 from cqs.runtime import (
     admin_socket,
     backends,
@@ -232,6 +233,7 @@ class _Server:
     reloader: declared_users.Reloader
     admission: Admission
     secrets: SecretsCheck
+    runs: RunRecorder
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
@@ -241,6 +243,7 @@ class _Server:
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
         own += [keep_running(SystemClock(), loop) for loop in (self.secrets.run, *self.backend.list_loops())]
+        own.append(keep_running(self.engine.clock, self.runs.run, self.engine.background.failures))
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
         return [*build_loops(self.engine), *own]
@@ -387,6 +390,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         engine = await wiring.engine_of(
             config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.sealer, sealing
         )
+        runs = RunRecorder(store, engine.cluster, journal, backends.describe_node(config)[0])
+        await runs.begin()
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
             await reloader.start()
@@ -437,10 +442,12 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             reloader,
             admission,
             secrets,
+            runs,
         )
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
+        await runs.end()
     finally:
         await webhook_client.close()
         if rpc is not None:

@@ -58,7 +58,7 @@ _NAMES = {
     EventName.EXPIRED: ("address",),
     EventName.REVEALED: ("count",),
     EventName.RECEIVED_NOTHING: ("count", "received_ms"),
-    EventName.ALIVE: ("oldest_ms",),
+    EventName.ALIVE: ("oldest_ms", "run", "runs"),
     EventName.HIDDEN: ("address", "receive_number", "received_ms", "hidden_until_ms"),
     EventName.PUBLISHED: ("address", "topic", "publish_id", "outcome", "endpoint", "reason"),
 }

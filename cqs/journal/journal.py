@@ -17,11 +17,13 @@ from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, EventName
 from cqs.journal.buffer import Buffer
+from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
+from cqs.runs import Run, encode_runs
 from cqs.topic import Copy, CopyOutcome, Published, Topic
 
 NOTHING_MS = 1_000
@@ -37,6 +39,9 @@ class Journal:
     def __init__(self, rules: JournalOptions, clock: Clock) -> None:
         self._now_ms = clock.now_ms
         self._folder = rules.folder
+        self.node = node_name(rules.node)
+        self.run = ""
+        """The id of the server's run, once it has one."""
         self._sample_every = rules.sample_every
         self.file_age_ms = rules.file_age_ms
         self._arrivals: dict[int, int] = {}
@@ -167,7 +172,20 @@ class Journal:
 
     def oldest(self, queue: Queue, oldest_ms: int) -> None:
         """The store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
-        self.buffer.put(EventName.ALIVE, queue, [oldest_ms])
+        self.buffer.put(EventName.ALIVE, queue, [(oldest_ms, "", "")])
+
+    def oldest_of_all(self, oldest_ms: int) -> None:
+        """The store holds no message of any queue from before that time."""
+        self.oldest(_NO_QUEUE, oldest_ms)
+
+    def tell_runs(self, runs: Sequence[Run]) -> None:
+        """Writes what the store's record says of these runs."""
+        if runs:
+            self._put_alive(encode_runs(runs))
+
+    def _put_alive(self, runs: str = "") -> None:
+        self.tell_nothing()
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [(0, self.run, runs)])
 
     def take_arrivals(self) -> dict[int, int]:
         """By the uid of each queue that may have got messages since the last call: an address that none is below."""
@@ -183,8 +201,7 @@ class Journal:
         now_ms = self._now_ms()
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
-            self.tell_nothing()
-            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [0])
+            self._put_alive()
 
     def tell_nothing(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""

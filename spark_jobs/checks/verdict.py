@@ -185,10 +185,10 @@ def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
 
 
 def _named(gaps: Sequence[Gap]) -> str:
-    """The kinds of gaps, and the files concerned."""
+    """The kinds of gaps, and the files or servers concerned."""
     files: dict[str, list[str]] = {}
     for gap in gaps:
-        files.setdefault(gap.kind.value, []).append(PurePosixPath(gap.path).name)
+        files.setdefault(gap.kind.value, []).append(PurePosixPath(gap.path).name or gap.node)
     return "; ".join(f"{kind}: {_few(sorted(set(names)))}" for kind, names in sorted(files.items()))
 
 
@@ -245,7 +245,7 @@ def decide_verdict(
     past = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | (set(Kind) - _DEPEND_ON_HISTORY))
     explicable = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | _DEPEND_ON_HISTORY)
     missing = _describe_missing_events(integrity)
-    excuse = missing or _describe_missing_node(totals)
+    excuse = missing or ("" if integrity.knows_servers else _describe_missing_node(totals))
     if lost > (changed := totals.of(Kind.CORRUPTED)):
         explicable.append(describe_loss(lost - changed, 0 if excuse else changed))
     doubts = _list_doubts(totals, integrity) + _describe_earlier(totals, has_store=store is not None)

@@ -5,7 +5,8 @@
 
 A file that another one contains (a copy, or the open file left by a crash between rename and unlink) is skipped.
 Missing events are a gap; nothing is proven across a gap. Each incarnation names its predecessor, so a missing
-incarnation is noticed.
+incarnation is noticed. Journals also say which servers ran when (`cqs.node.runs`): a run without a journal is a gap,
+and no gap outlasts its run.
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from cqs.runs import Run, decode_runs, encode_runs, keep_latest
+from spark_jobs.journal.runs import Incarnation, Place, match_runs
+
 
 class GapKind(StrEnum):
     """Why events are missing."""
@@ -23,6 +27,7 @@ class GapKind(StrEnum):
     NO_END = "no closing line"
     NO_LAST = "the last file is missing"
     NO_PREDECESSOR = "an earlier incarnation is missing"
+    NO_JOURNAL = "a server's journal is missing"
     DROPPED = "events dropped by the server"
     DAMAGED = "checksum differs"
     TORN = "damaged file"
@@ -79,6 +84,7 @@ class FileSummary:
     """How many of the events are of publishes."""
     first_ms: int = 0
     last_ms: int = 0
+    """Of an unreadable file: a time at which it existed, 0 = unknown."""
     begun_ms: int = 0
     """Time of the line with the lowest number: lines with lower numbers were written before."""
     told_ms: int = 0
@@ -88,6 +94,12 @@ class FileSummary:
     """From the opening line: the incarnation of this node that used the directory before."""
     is_torn: bool = False
     """Its compressed data ends prematurely or is damaged."""
+    run: str = ""
+    """The id of the run that wrote it; "" = it does not say."""
+    runs: str = ""
+    """What it says of the runs of all servers (`cqs.runs`)."""
+    forgotten_ms: int = 0
+    """`condense` has dropped the summaries of what ended before this time without a gap."""
 
     @property
     def is_closed(self) -> bool:
@@ -125,6 +137,8 @@ class Integrity:
     lines: int = 0
     bad: int = 0
     pruned: int = 0
+    knows_servers: bool = False
+    """A server whose journal is missing would be among the gaps. That takes one that still runs, and so would tell."""
 
     @property
     def is_whole(self) -> bool:
@@ -143,11 +157,14 @@ class Integrity:
 
 def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -> Integrity:
     """Judges all files of the journal, in any order. `is_running`: more files may follow, so a last one is required
-    only of incarnations that others have followed."""
+    only of incarnations that are known to have ended."""
     by_incarnation = _by_incarnation(files)
     paths = Counter(path for group in by_incarnation.values() for path in {file.path for file in group})
     joined = {path for path, count in paths.items() if count > 1}
-    gaps = [Gap(GapKind.UNREADABLE, "", "", file.path, None, None, None) for file in by_incarnation.pop(("", ""), [])]
+    unreadable = by_incarnation.pop(("", ""), [])
+    gaps = [_gap(GapKind.UNREADABLE, file, None, None, file.last_ms or None) for file in unreadable]
+    runs = _collect_runs(files)
+    matched = _match(files, runs)
     kept: list[FileSummary] = []
     duplicates: list[FileSummary] = []
     is_overlapping = False
@@ -157,12 +174,14 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
         kept += mine
         duplicates += [file for file in passed if file.path not in joined]
         is_overlapping |= overlaps or any(file.path in joined for file in passed)
-        gaps += _gaps(mine, followed.get(place), is_running=is_running)
+        gaps += _gaps(mine, followed.get(place), matched.get(place), is_running=is_running)
         gaps += [
             Gap(GapKind.NO_PREDECESSOR, file.node, file.predecessor, file.path, None, None, file.begun_ms)
             for file in mine
             if file.predecessor and (file.node, file.predecessor) not in by_incarnation
         ]
+    gaps += _find_missing_journals(files, set(runs.values()) - set(matched.values()), is_running=is_running)
+    running = matched.keys() - {(file.node, file.incarnation) for file in files if file.is_last}
     return Integrity(
         kept=[file.path for file in kept],
         duplicates=[file.path for file in duplicates],
@@ -172,7 +191,41 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
         lines=sum(file.lines for file in kept),
         bad=sum(file.bad for file in files),
         pruned=sum(file.pruned for file in kept),
+        knows_servers=any(not (matched[place].ended_ms or matched[place].is_observed) for place in running),
     )
+
+
+def _collect_runs(files: Iterable[FileSummary]) -> dict[str, Run]:
+    return keep_latest(run for text in {file.runs for file in files} for run in decode_runs(text))
+
+
+def _match(files: Iterable[FileSummary], runs: dict[str, Run]) -> dict[Place, Run]:
+    incarnations = {
+        place: Incarnation(
+            node=place[0],
+            run=max(file.run for file in group),
+            first_ms=min(file.begun_ms for file in group),
+            last_ms=max(file.last_ms for file in group),
+            has_start=any(file.first == 1 for file in group),
+            has_end=any(file.is_last for file in group),
+            is_empty=not any(file.told_ms for file in group),
+        )
+        for place, group in _by_incarnation(file for file in files if file.node).items()
+    }
+    return match_runs(incarnations, runs)
+
+
+def _find_missing_journals(files: Sequence[FileSummary], runs: Iterable[Run], *, is_running: bool) -> list[Gap]:
+    """The gaps of runs of which there is no file, except those that were over before the journal begins."""
+    began_ms = min((file.first_ms for file in files if file.node), default=0)
+    forgotten_ms = max((file.forgotten_ms for file in files), default=0)
+    remembered = _collect_runs(file for file in files if file.forgotten_ms)
+    return [
+        Gap(GapKind.NO_JOURNAL, run.node or run.id, run.id, "", None, run.began_ms, run.ended_ms or None)
+        for run in sorted(runs, key=lambda run: (run.began_ms, run.id))
+        if (run.ended_ms >= began_ms if run.ended_ms else run.is_off or not is_running)
+        and (run.id in remembered or not 0 < run.ended_ms < forgotten_ms)
+    ]
 
 
 def _by_incarnation(files: Iterable[FileSummary]) -> dict[tuple[str, str], list[FileSummary]]:
@@ -193,9 +246,41 @@ def _followed(files: Iterable[FileSummary]) -> dict[tuple[str, str], int]:
     return found
 
 
-def condense(files: Sequence[FileSummary]) -> list[FileSummary]:
-    """Fewer summaries with the same result from `judge` while more files may follow: consecutive sound files of an
-    incarnation are merged into one, with the path of the first."""
+def condense(files: Sequence[FileSummary], before_ms: int = 0) -> list[FileSummary]:
+    """Fewer summaries with the same gaps while more files may follow: consecutive sound files of an incarnation are
+    merged into one, with the path of the first, and one summary holds all runs. Incarnations that ended before
+    `before_ms` without a gap are forgotten."""
+    before_ms = max([before_ms, *(file.forgotten_ms for file in files)])
+    runs, found = _collect_runs(files), _merge(files)
+    if before_ms:
+        gaps = check_integrity(files).gaps
+        found = _forget(found, runs, gaps, before_ms)
+        needed = {gap.incarnation for gap in gaps} | {run.id for run in _match(found, runs).values()}
+        runs = {key: run for key, run in runs.items() if key in needed or not 0 < run.ended_ms < before_ms}
+    return [
+        *(replace(file, runs=encode_runs(runs.values()), forgotten_ms=before_ms) for file in found[:1]),
+        *(replace(file, runs="", forgotten_ms=0) for file in found[1:]),
+    ]
+
+
+def _forget(files: list[FileSummary], runs: dict[str, Run], gaps: list[Gap], before_ms: int) -> list[FileSummary]:
+    """The earliest incarnation stays, since the journal begins with it, and so does one whose start ends a gap."""
+    began_ms = min((file.first_ms for file in files if file.node), default=0)
+    doubted = {(gap.node, gap.incarnation) for gap in gaps}
+    kept = doubted | {place for place, run in _match(files, runs).items() if not 0 < run.ended_ms < before_ms}
+    for file in files:
+        is_needed = file.first_ms == began_ms or file.sampled > 1 or (file.node, file.predecessor) in doubted
+        if is_needed or file.last_ms >= before_ms:
+            kept.add((file.node, file.incarnation))
+    gone = _by_incarnation(files).keys() - kept
+    return [
+        replace(file, predecessor="") if (file.node, file.predecessor) in gone else file
+        for file in files
+        if (file.node, file.incarnation) in kept
+    ]
+
+
+def _merge(files: Sequence[FileSummary]) -> list[FileSummary]:
     found: list[FileSummary] = []
     for (node, _), group in _by_incarnation(files).items():
         if not node:
@@ -235,6 +320,7 @@ def _joined(before: FileSummary, file: FileSummary) -> FileSummary:
         first_ms=min(before.first_ms, file.first_ms),
         last_ms=max(before.last_ms, file.last_ms),
         told_ms=file.told_ms or before.told_ms,
+        run=file.run or before.run,
     )
 
 
@@ -252,21 +338,27 @@ def _without_copies(group: Iterable[FileSummary]) -> tuple[list[FileSummary], li
     return kept, passed, is_overlapping
 
 
-def _gaps(files: Sequence[FileSummary], followed_ms: int | None, *, is_running: bool) -> list[Gap]:
+def _gaps(files: Sequence[FileSummary], followed_ms: int | None, run: Run | None, *, is_running: bool) -> list[Gap]:
     """The gaps of one incarnation, whose files are in order of their numbers; `followed_ms`: when another one followed
     it."""
     found: list[Gap] = []
     last, told_ms = 0, 0
+    if run is not None and run.ended_ms:
+        # A node that is cut off from the store goes on writing its journal after the others have ended its run.
+        last_ms = max(file.told_ms or file.begun_ms for file in files)
+        ended_ms = max(run.ended_ms, last_ms)
+        followed_ms = followed_ms if followed_ms is not None and last_ms <= followed_ms < ended_ms else ended_ms
     for file, next_ms in zip(files, [*(file.begun_ms for file in files[1:]), followed_ms], strict=True):
         since_ms = told_ms or file.first_ms
+        earliest_ms = told_ms or (min(run.began_ms, file.first_ms) if run else None)
         if file.first > last + 1:
-            found.append(_gap(GapKind.MISSING, file, file.first - last - 1, told_ms or None, file.begun_ms))
+            found.append(_gap(GapKind.MISSING, file, file.first - last - 1, earliest_ms, file.begun_ms))
         if file.missing > 0:
             found.append(_gap(GapKind.MISSING, file, file.missing, since_ms, file.last_ms))
         elif not file.is_sound:
-            found.append(_gap(GapKind.DAMAGED, file, None, told_ms or None, next_ms))
+            found.append(_gap(GapKind.DAMAGED, file, None, earliest_ms, next_ms))
         if file.is_torn:
-            found.append(_gap(GapKind.TORN, file, None, told_ms or None, next_ms))
+            found.append(_gap(GapKind.TORN, file, None, earliest_ms, next_ms))
         if file.dropped:
             found.append(_gap(GapKind.DROPPED, file, file.dropped, since_ms, file.last_ms))
         if file.last > last:

@@ -40,7 +40,7 @@ def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it
     server.start()
     play(server, 3)
     until_s = time.monotonic() + _WRITTEN_S_MAX
-    while len(lines_of(find_files(folder)[0].path)) < 10 and time.monotonic() < until_s:
+    while len(lines_of(find_files(folder)[0].path)) < 11 and time.monotonic() < until_s:
         time.sleep(0.02)
     server.kill()
     server.start()
@@ -52,10 +52,11 @@ def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it
     assert killed.incarnation != ended.incarnation
     first, second = lines_of(killed.path), lines_of(ended.path)
     events = [line.event for line in first]
-    assert events == [EventName.OPENED, *[EventName.SENT] * 3, *[EventName.RECEIVED] * 3, *[EventName.DELETED] * 3]
-    assert [line.number for line in first] == list(range(1, 11))
-    assert [(line.run, line.sender, line.index) for line in first[1:4]] == [("run", "s", place) for place in range(3)]
-    assert len({line.call for line in first[4:7]}) == 1
+    assert events[:2] == [EventName.OPENED, EventName.ALIVE]
+    assert events[2:] == [*[EventName.SENT] * 3, *[EventName.RECEIVED] * 3, *[EventName.DELETED] * 3]
+    assert [line.number for line in first] == list(range(1, 12))
+    assert [(line.run, line.sender, line.index) for line in first[2:5]] == [("run", "s", place) for place in range(3)]
+    assert len({line.call for line in first[5:8]}) == 1
     assert second[-1].event is EventName.CLOSED
     assert second[-1].counts["sent"] == 2
     assert {line.node for line in first + second} == {"api-1"}
