@@ -36,6 +36,7 @@ from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.journal.journal import Journal
+from cqs.journal.uploader import Uploader
 from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.node.oldest import OldestRecorder
@@ -190,7 +191,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """The arguments of `serve`."""
+    """The arguments of `serve`, and the journal's uploader."""
 
     loaded: Loaded[Config]
     sockets: Sequence[socket.socket]
@@ -199,6 +200,7 @@ class _Process:
     stop: Shutdown
     on_serving: Callable[[Engine, Banner], None]
     worker: Worker | None
+    uploader: Uploader | None
 
 
 @dataclass(slots=True)
@@ -261,11 +263,13 @@ async def serve(
     """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
     backend = backends.build_backend(loaded.config, clock)
-    process = _Process(loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker)
-    if backend.election is None:
-        code = await _serve_store(process, backend)
-    else:
-        code = await _serve_pair(process, backend, backend.election)
+    uploader = wiring.build_uploader(loaded.config, SystemClock())
+    process = _Process(loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader)
+    async with uploader or contextlib.nullcontext():
+        if backend.election is None:
+            code = await _serve_store(process, backend)
+        else:
+            code = await _serve_pair(process, backend, backend.election)
     _log.info("stopped")
     return code
 
@@ -284,6 +288,7 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
         if await process.stop.interrupts(standby.join(loaded, backend, election, port, gateway.peer_key)):
             return 0
         await gateway.start(process.sockets)
+        wiring.watch_uploader(gateway.engine.metrics, process.uploader)
         stack.push_async_callback(gateway.stop)
         changes = ChangeCopier(resolve_data_dir(loaded.config.storage) / FOLDER, backend.borrow_changes)
         for work in (announce_stop(), keep_running(SystemClock(), changes.run)):
@@ -322,9 +327,8 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     config, gateway, certificate = process.loaded.config, pair.gateway, process.certificate
 
     def find_trouble() -> str:
-        return " ".join(
-            filter(None, (gateway.peers.trouble, pair.changes.trouble, certificate.trouble if certificate else ""))
-        )
+        parts = gateway.peers, pair.changes, certificate, process.uploader
+        return " ".join(part.trouble for part in parts if part is not None and part.trouble)
 
     banner = mounts.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))
@@ -397,6 +401,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             await reloader.start()
         else:  # As at SIGHUP, which it may have missed: a bad file must not keep it from replacing another.
             stop.reload_requested.set()
+        wiring.watch_uploader(engine.metrics, process.uploader)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
@@ -410,6 +415,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         readiness.failures = engine.background.failures
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
+        readiness.sources["journal upload"] = lambda: process.uploader.trouble if process.uploader else ""
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""
         secrets = SecretsCheck(engine, is_shared=backend.is_shared)

@@ -1,0 +1,135 @@
+"""Servers with `journal_url`, as processes."""
+
+import gzip
+import os
+import re
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+from cqs.journal.archive import open_archive
+from cqs.journal.files import find_files
+from cqs.journal.reader import decode_events
+from tests.integration.process import serving, until
+from tests.integration.test_pair import KEY, run, until_active
+from tests.needs import needs
+from tests.postgres_server import create_database, run_postgres
+from tests.processes import children_of
+from tests.s3_server import serve_s3
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def archive(tmp_path):
+    """It is away until a test creates it."""
+    return tmp_path / "archive"
+
+
+@pytest.fixture
+def settings(tmp_path, archive):
+    return {"CQS_DATA_DIR": str(tmp_path / "data"), "CQS_JOURNAL": "full", "CQS_JOURNAL_URL": str(archive)}
+
+
+def send(server, count=1):
+    url = server.call("CreateQueue", QueueName="jobs")["QueueUrl"]
+    for _ in range(count):
+        server.call("SendMessage", QueueUrl=url, MessageBody="x")
+
+
+def read_events(archive, name):
+    texts = [gzip.decompress(path.read_bytes()) for path in sorted(archive.glob("*/*/*.gz"))]
+    return [one for text in texts for line in text.splitlines() for one in decode_events(line) if one.event == name]
+
+
+def read_gauge(server, name):
+    return float(re.search(rf"^cqs_journal_upload_{name} (.*)", server.get("/metrics")[1], re.M)[1])
+
+
+def find_child(server, module):
+    return next(pid for pid in children_of(server.process.pid) if module in Path(f"/proc/{pid}/cmdline").read_text())
+
+
+def test_everything_is_uploaded_before_a_stop_ends(settings, archive):
+    archive.mkdir()
+    with serving(**settings) as server:
+        send(server, 3)
+        server.process.terminate()
+        assert server.process.wait(60) == 0
+        assert (len(read_events(archive, "sent")), read_events(archive, "closed")[-1].is_last) == (3, True)
+        assert "journal_not_uploaded" not in server.process.stdout.read()
+
+
+@pytest.mark.extended
+def test_an_outage_is_reported_and_what_it_drops_leaves_a_gap(settings, archive, tmp_path):
+    with serving("--journal-file-max=10kB", "--journal-max=10kB", "--journal-file-age=1s", **settings) as server:
+        until(lambda: send(server, 50) or find_files(tmp_path / "data/journal")[0].file > 1)
+        until(lambda: "can't be uploaded" in server.get("/ready")[1])
+        assert server.get("/ready")[0] == 200
+        assert min(read_gauge(server, "lag_seconds"), read_gauge(server, "pending_bytes")) > 0
+        archive.mkdir()
+        until(lambda: "can't be uploaded" not in server.get("/ready")[1] and not read_gauge(server, "lag_seconds"))
+        log = server.stop()[1]
+
+    assert (log.count("journal_upload_failed"), log.count("journal_upload_resumed")) == (1, 1)
+    assert read_events(archive, "opened")[0].file > 1
+    assert read_events(archive, "pruned")
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_killed_uploader_is_replaced_and_a_killed_server_s_file_arrives(settings, archive, tmp_path):
+    archive.mkdir()
+    with serving(**settings) as server:
+        assert os.sched_getscheduler(find_child(server, "recording")) == os.SCHED_BATCH
+        before = set(children_of(server.process.pid))
+        os.kill(find_child(server, "uploading"), signal.SIGKILL)
+        until(lambda: set(children_of(server.process.pid)) - before)
+        send(server)
+        until(lambda: b'"sent"' in find_files(tmp_path / "data/journal")[0].path.read_bytes())
+        server.stop(signal.SIGKILL)
+
+    assert (len(read_events(archive, "sent")), read_events(archive, "closed")) == (1, [])
+
+
+@pytest.mark.extended
+def test_a_stop_gives_up_on_a_silent_bucket_and_the_next_start_uploads(settings, tmp_path, monkeypatch):
+    settings["CQS_JOURNAL_URL"] = "s3://journal/a"
+    with serve_s3() as s3:
+        for name, value in s3.environment.items():
+            monkeypatch.setenv(name, value)
+        assert "s3://journal/a: can be written" in run(settings, "doctor", "--port=0")[1]
+        code, told = run(settings, "doctor", "--port=0", "--journal-url=s3://missing")
+        assert (code, "NoSuchBucket" in told) == (1, True)
+        with s3.paused(), serving(**settings) as server:
+            send(server)
+            code, log = server.stop()
+        assert (code, "journal_not_uploaded" in log) == (0, True)
+        assert s3.environment["AWS_SECRET_ACCESS_KEY"] not in log + told
+        with serving(**settings) as server:
+            server.stop()
+        uploaded = {one.key.rpartition("/")[2] for one in open_archive("s3://journal/a").list_all()}
+
+    assert len(uploaded) == 2
+    assert uploaded == {file.path.name for file in find_files(tmp_path / "data/journal") if file.is_uploaded}
+
+
+@pytest.mark.extended
+@needs("pg_ctlcluster")
+def test_a_pair_hands_over_during_an_outage_and_the_standby_uploads_its_term(settings, archive, tmp_path):
+    with run_postgres() as host:
+        url = f"postgresql://postgres@/{create_database(host)}?host={host}"
+        settings |= {"CQS_POSTGRES": url, "CQS_MASTER_KEY": KEY}
+        with (
+            serving("--node-name=a", **settings) as first,
+            serving("--node-name=b", f"--data-dir={tmp_path}/b", **settings) as second,
+        ):
+            send(first, 2)
+            until(lambda: "Server b: The event journal can't be uploaded" in first.get("/ready")[1])
+            assert run({}, "drain", "--endpoint", first.endpoint)[0] == 0
+            until_active(second)
+            assert read_gauge(first, "pending_bytes") > 0
+            archive.mkdir()
+            until(lambda: len(read_events(archive, "sent")) == 2)
