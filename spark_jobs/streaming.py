@@ -1,4 +1,6 @@
-"""Audits continuously: a Structured Streaming job over finished journal files (`spark_jobs.stream.batch`).
+"""Audits continuously: processes finished journal files in batches (`spark_jobs.stream.batch`).
+
+Structured Streaming finds the files of plain directories, and `spark_jobs.stream.source` those of a `journal_url`.
 
 Lines that come later than the delay allows are counted as late, never silently dropped; a message whose receive arrives
 before the file with its send waits for that file as long. Figures are written to `figures.json`, for the console, and
@@ -12,7 +14,9 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from functools import partial
 
 from pyspark.sql import DataFrame, SparkSession
@@ -20,7 +24,16 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from spark_jobs.checks.verdict import EXIT_CODES, State
 from spark_jobs.common import files
-from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, heap, location, lock_output, master
+from spark_jobs.common.arguments import (
+    build_glob,
+    check_journal_dirs,
+    duration_ms,
+    heap,
+    location,
+    lock_output,
+    master,
+    port,
+)
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.session import (
@@ -33,14 +46,19 @@ from spark_jobs.common.session import (
     stop_session,
 )
 from spark_jobs.common.workers import prepare_workers
+from spark_jobs.journal.archive import connect, has_journal_files, is_archive
 from spark_jobs.journal.files import FINISHED, UnreadableFiles, find_abandoned_files
 from spark_jobs.journal.integrity import Gap
-from spark_jobs.journal.reader import parse_lines
 from spark_jobs.stream.batch import Delays, process_batch
+from spark_jobs.stream.exporter import serve_figures
 from spark_jobs.stream.figures import FIGURES
+from spark_jobs.stream.reading import process_files
+from spark_jobs.stream.source import OFFSETS, ArchiveSource
 
 DELAY_MS = 1_200_000
 """Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
+ARCHIVE_DELAY_MS = 90_000
+"""The same for a `journal_url`, whose files are finished after 30 s, and as long again for the upload."""
 
 FILE_AGE_MAX = "36500d"
 """Old files in the given directories are read too: by default Spark skips files a week older than the latest."""
@@ -59,41 +77,63 @@ def start(
     """The running query over the directories of all nodes; `is_once`: it ends when it has processed what exists now.
     With the same output it continues where it stopped, even if directories were added. On a journal of another version,
     the query fails with UnknownVersion's text."""
-    raw = (
+    found = (
         spark.readStream.option("pathGlobFilter", FINISHED)
-        .option("lineSep", "\n")
-        .option("ignoreCorruptFiles", "true")
-        .option("ignoreMissingFiles", "true")
         .option("maxFileAge", FILE_AGE_MAX)
-        .format("text")
+        .format("binaryFile")
+        .schema("path string, modificationTime timestamp, length long, content binary")
         .load(build_glob(folders))
+        .select("path")  # No file is opened here: see `spark_jobs.stream.reading`.
     )
-
     unread = UnreadableFiles(folders)
 
     def find_gaps(mark_ms: int) -> list[Gap]:
         return [*find_abandoned_files(folders, mark_ms), *unread.gaps()]
 
-    def step(lines: DataFrame, number: int) -> None:
-        resize = partial(fit_session, lines.sparkSession, spark)
-        resize(None)
+    def step(new: DataFrame, number: int) -> None:
+        paths = [row.path for row in new.collect()]
         try:
-            process_batch(lines, number, output, Delays(delay_ms, skew_ms), find_gaps=find_gaps, resize=resize)
+            _run_batch(new.sparkSession, spark, paths, number, output, Delays(delay_ms, skew_ms), find_gaps)
         except JobError:
             spark.sparkContext.setLogLevel("OFF")
             raise
 
-    writer = parse_lines(raw).writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
+    writer = found.writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
     if is_once:
         return writer.trigger(availableNow=True).start()
     return writer.trigger(processingTime=f"{every_s} seconds").start()
+
+
+def follow_archive(spark: SparkSession, url: str, output: str, delays: Delays, *, is_once: bool) -> None:
+    """Audits the files of a `journal_url` as they come; `is_once`: only those that exist now. With the same output it
+    continues where it stopped. Raises JobError."""
+    session = spark.newSession()
+    for number, paths in ArchiveSource(connect(url), output).follow(is_once=is_once):
+        _run_batch(session, spark, paths, number, output, delays, lambda _: [])
+
+
+def _run_batch(
+    session: SparkSession,
+    job: SparkSession,
+    paths: Sequence[str],
+    number: int,
+    output: str,
+    delays: Delays,
+    find_gaps: Callable[[int], Sequence[Gap]],
+) -> None:
+    def process(lines: DataFrame) -> None:
+        resize = partial(fit_session, session, job)
+        resize(None)
+        process_batch(lines, number, output, delays, find_gaps=find_gaps, resize=resize)
+
+    process_files(session, paths, process)
 
 
 def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.streaming") -> int:
     """Runs the command; returns its exit code."""
     parser = argparse.ArgumentParser(prog=prog, description=__doc__.partition("\n")[0])
     parser.add_argument(
-        "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
+        "folders", nargs="+", type=location, metavar="FOLDER", help="the journal_url, or the directories of all nodes"
     )
     parser.add_argument(
         "--output",
@@ -105,8 +145,8 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
     parser.add_argument(
         "--delay-ms",
         type=duration_ms,
-        default=DELAY_MS,
-        help=f"how late an event may be before it counts as late (default: {DELAY_MS})",
+        help=f"how late an event may be before it counts as late (default: {ARCHIVE_DELAY_MS} for a journal_url, "
+        f"otherwise {DELAY_MS})",
     )
     parser.add_argument(
         "--clock-skew-ms", type=duration_ms, default=0, help="tolerated difference between clocks (default: 0)"
@@ -115,7 +155,11 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
     parser.add_argument(
         "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
     )
+    parser.add_argument("--metrics-port", type=port, metavar="PORT", help="serve /metrics and /figures.json there")
+    parser.add_argument("--metrics-host", metavar="HOST", help="address of that port (default: 127.0.0.1)")
     options = parser.parse_args(given)
+    if options.metrics_host is not None and options.metrics_port is None:
+        parser.error("--metrics-host goes with --metrics-port")
     try:
         return _run(options)
     except JobError as error:
@@ -137,24 +181,45 @@ def say_verdict(path: str) -> int:
 def _run(options: argparse.Namespace) -> int:
     check_journal_dirs(options.folders)
     figures = lock_output(options.output) / FIGURES
-    unread = settings_for(options.folders, figures.stat().st_mtime if figures.exists() else 0.0)
+    folders = [folder for folder in options.folders if not folder.startswith("s3://")]  # Its batches size themselves.
+    unread = settings_for(folders, figures.stat().st_mtime if figures.exists() else 0.0)
     if unread and not options.once:
         unread.pop(JAVA_OPTIONS, None)  # The JVM of a small job compiles too little for one that may grow.
     spark = start_session("audit-stream", options.master, memory=options.memory, settings=unread)
     try:
-        with interruptible(spark, "interrupted; the same command continues from here"):
+        with interruptible(spark, "interrupted; the same command continues from here"), ExitStack() as stack:
+            if options.metrics_port is not None:
+                host = options.metrics_host or "127.0.0.1"
+                stack.enter_context(serve_figures(options.output, host, options.metrics_port))
             prepare_workers(spark, options.folders, options.output)
-            start(
-                spark,
-                options.folders,
-                options.output,
-                is_once=options.once,
-                delay_ms=options.delay_ms,
-                skew_ms=options.clock_skew_ms,
-            ).awaitTermination()
+            _follow(spark, options)
             return say_verdict(files.join(options.output, FIGURES))
     finally:
         stop_session(spark)
+
+
+def _follow(spark: SparkSession, options: argparse.Namespace) -> None:
+    folders, output, skew_ms = options.folders, options.output, options.clock_skew_ms
+    if reads_archive(folders, output, is_once=options.once):
+        delay_ms = ARCHIVE_DELAY_MS if options.delay_ms is None else options.delay_ms
+        follow_archive(spark, folders[0], output, Delays(delay_ms, skew_ms), is_once=options.once)
+    else:
+        delay_ms = DELAY_MS if options.delay_ms is None else options.delay_ms
+        start(spark, folders, output, is_once=options.once, delay_ms=delay_ms, skew_ms=skew_ms).awaitTermination()
+
+
+def reads_archive(folders: Sequence[str], output: str, *, is_once: bool) -> bool:
+    """Whether the stream reads a `journal_url`. An empty directory may become either kind, so this waits for its first
+    file. Raises JobError."""
+    while not any(map(is_archive, folders)):
+        if is_once or any(files.needs_spark(folder) or has_journal_files(folder) for folder in folders):
+            if files.exists(files.join(output, OFFSETS)):
+                raise JobError(f"The stream in {output} has read a journal_url: name that, or a new --output.")
+            return False
+        time.sleep(1)
+    if len(folders) > 1:
+        raise JobError("A journal_url has the files of all nodes: name it alone, or start one stream for each.")
+    return True
 
 
 if __name__ == "__main__":

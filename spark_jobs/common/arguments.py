@@ -54,6 +54,13 @@ def positive_count(text: str) -> int:
     return number
 
 
+def port(text: str) -> int:
+    """A TCP port to listen on."""
+    if not (text.isascii() and text.isdigit() and 0 < int(text) < 1 << 16):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port: give one from 1 to 65535")
+    return int(text)
+
+
 def span_ms(text: str) -> int:
     """1 or more."""
     if not (length := duration_ms(text)):
