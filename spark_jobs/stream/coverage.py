@@ -19,6 +19,9 @@ from dataclasses import dataclass, replace
 from posixpath import basename
 from urllib.parse import unquote
 
+import msgspec
+
+from cqs.runs import Run, decode_runs, encode_runs
 from spark_jobs.checks.loss import NEVER_MS
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity, condense
 from spark_jobs.stream.checkpoint import StateMetadata
@@ -63,6 +66,7 @@ def advance(
     limit_ms = delays.limit_ms(clock_ms)
     latest_ms = max([then.latest_ms, *(file.last_ms for file in new if file.last_ms <= limit_ms)])
     noticed_ms = min(latest_ms + delays.delay_ms, clock_ms) if latest_ms else clock_ms
+    new = _clamp_runs(then.files, new, clock_ms, limit_ms)
     files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in (*then.files, *new)]
     files = [file if file.node or file.last_ms else replace(file, last_ms=noticed_ms) for file in files]
     now = replace(then, files=condense(files), latest_ms=latest_ms)
@@ -81,8 +85,22 @@ def rewind(then: StateMetadata, delays: Delays, clock_ms: int) -> StateMetadata:
 
 
 def _clamp(file: FileSummary, clock_ms: int) -> FileSummary:
-    times = ("first_ms", "last_ms", "begun_ms", "told_ms")
-    return replace(file, **{name: min(getattr(file, name), clock_ms) for name in times})
+    """A file from the future was written by now, but does not show until when its server's journal is complete."""
+    times = ("first_ms", "last_ms", "begun_ms")
+    return replace(file, told_ms=0, **{name: min(getattr(file, name), clock_ms) for name in times})
+
+
+def _clamp_runs(
+    known: Sequence[FileSummary], new: Sequence[FileSummary], clock_ms: int, limit_ms: int
+) -> list[FileSummary]:
+    """The new files, in which a run that is dated in the future has the time at which that entry was first read."""
+    entries = {(run.id, run.noted_ms): run for file in known for run in decode_runs(file.runs)}
+
+    def clamp(run: Run) -> Run:
+        ahead = {name: clock_ms for name in ("began_ms", "ended_ms") if getattr(run, name) > limit_ms}
+        return entries.get((run.id, run.noted_ms), msgspec.structs.replace(run, **ahead)) if ahead else run
+
+    return [replace(file, runs=encode_runs(map(clamp, decode_runs(file.runs)))) for file in new]
 
 
 def _move_mark(now: StateMetadata, delays: Delays, *, may_wait: bool) -> StateMetadata:
@@ -132,13 +150,10 @@ def list_gaps(now: StateMetadata, delay_ms: int) -> list[Gap]:
     """All gaps. What a running server has not delivered is one once it has been silent for the whole delay."""
     certain = set(check_integrity(now.files, is_running=True).gaps)
     due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
-    recorded = {(file.node, file.incarnation) for file in now.files if getattr(file, "run", "")}
-    noticed_ms = {file.path: file.last_ms for file in now.files if not file.node}
+    recorded = {(file.node, file.incarnation) for file in now.files if file.run}
 
     def find_end(gap: Gap) -> int | None:
         writer = gap.node, gap.incarnation
-        if gap.kind is GapKind.UNREADABLE:
-            return noticed_ms[gap.path]
         return last_ms[writer] + delay_ms if writer in last_ms and writer not in recorded else None
 
     gaps = [gap for gap in check_integrity(now.files).gaps if gap in certain or (gap.from_ms or 0) <= due_ms]

@@ -92,6 +92,7 @@ def publish(here: StateDirectory, begun: DataFrame, output: str, integrity: Inte
         **rows,
         **shares,
         "watermark_ms": metadata.mark_ms,
+        "read_until_ms": metadata.latest_ms,
         "bad_lines": integrity.bad,
         "gaps": [asdict(gap) for gap in integrity.gaps],
     }
