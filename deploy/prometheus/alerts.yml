@@ -397,7 +397,17 @@ groups:
           summary: "Events are missing in the journal of {{ $labels.instance }}"
           description: "Clients are served, but an audit of this period can't prove that nothing was lost."
           runbook: docs/guides/alerts.md#cqsjournalincomplete
-      # The audit's counts only grow. These two hold while a count differs from that of a day ago, or had no series then.
+      - alert: CqsJournalUploadLate
+        expr: >-
+          max by (instance) (cqs_journal_upload_lag_seconds) > 120
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Journal files of {{ $labels.instance }} wait for their upload"
+          description: "Clients are served, but the audit does not see these events, and they would be lost with the server's disk."
+          runbook: docs/guides/alerts.md#cqsjournaluploadlate
+      # The audit's counts only grow. These four hold while a count differs from that of a day ago, or had no series then.
       - alert: CqsMessagesLost
         expr: >-
           max by (account, queue, uid) (cqs_audit_lost) > 0 unless max by (account, queue, uid) (cqs_audit_lost) == max by (account, queue, uid) (last_over_time(cqs_audit_lost[1d] offset 1d))
@@ -418,6 +428,47 @@ groups:
           summary: "{{ $labels.queue }} may have lost messages"
           description: "They are no longer in the store. The journals show no end for them, but some events are missing."
           runbook: docs/guides/alerts.md#cqsmessagesperhapslost
+      - alert: CqsMessagesResurrected
+        expr: >-
+          max by (account, queue, uid) (cqs_audit_resurrected) > 0 unless max by (account, queue, uid) (cqs_audit_resurrected) == max by (account, queue, uid) (last_over_time(cqs_audit_resurrected[1d] offset 1d))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.queue }} has delivered deleted messages"
+          description: "They were received again after their deletion had been acknowledged."
+          runbook: docs/guides/alerts.md#cqsmessagesresurrected
+      - alert: CqsFifoViolated
+        expr: >-
+          max by (job) (cqs_audit_fifo_violations) > 0 unless max by (job) (cqs_audit_fifo_violations) == max by (job) (last_over_time(cqs_audit_fifo_violations[1d] offset 1d))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A FIFO queue has broken its order"
+          description: "Messages of one group were delivered out of order, or to two consumers at once."
+          runbook: docs/guides/alerts.md#cqsfifoviolated
+      - alert: CqsAuditGaps
+        expr: >-
+          max by (job) (cqs_audit_recent_gaps) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The audit lacks a part of a server's journal"
+          description: "It can't prove that nothing was lost in that time. Its figures name the server."
+          runbook: docs/guides/alerts.md#cqsauditgaps
+      # Also holds, for a day, if the audit has left service discovery.
+      - alert: CqsAuditDown
+        expr: >-
+          max by (job) (last_over_time(up{job="cqs-audit"}[1d])) unless max by (job) (up{job="cqs-audit"}) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The streaming audit is down"
+          description: "Prometheus can't scrape it. A loss would go unnoticed."
+          runbook: docs/guides/alerts.md#cqsauditdown
       - alert: CqsAuditStopped
         expr: >-
           time() - cqs_audit_read_until_seconds > 1800

@@ -319,8 +319,34 @@ CASES = {
         for name, metric in [
             ("CqsMessagesLost", "cqs_audit_lost"),
             ("CqsMessagesPerhapsLost", "cqs_audit_perhaps_ended"),
+            ("CqsMessagesResurrected", "cqs_audit_resurrected"),
         ]
     },
+    "CqsJournalUploadLate": Case(
+        {
+            'cqs_journal_upload_lag_seconds{instance="a", worker="1"}': "0+60x10 0x5",
+            'cqs_journal_upload_lag_seconds{instance="a", worker="2"}': "0+60x10 0x5",
+            'cqs_journal_upload_lag_seconds{instance="brief"}': "0+60x4 0x11",
+        },
+        {4: [], 7: ['instance="a"'], 12: []},
+    ),
+    "CqsFifoViolated": Case(
+        {
+            'cqs_audit_fifo_violations{job="a", instance="replaced"}': "0x9 1x700",
+            'cqs_audit_fifo_violations{job="a", instance="new"}': "_x710 1x770",
+            'cqs_audit_fifo_violations{job="sound"}': "0x1480",
+        },
+        {0: [], 20: ['job="a"'], 1_440: ['job="a"'], 1_460: []},
+        evaluated_every="20m",
+    ),
+    "CqsAuditGaps": Case(
+        {'cqs_audit_recent_gaps{job="a"}': "0 1x9 0x5", 'cqs_audit_recent_gaps{job="filled"}': "0 1x3 0x11"},
+        {4: [], 8: ['job="a"'], 12: []},
+    ),
+    "CqsAuditDown": Case(
+        {'up{job="cqs-audit", instance="a"}': "1 0x14 1x4 stale", 'up{job="cqs-audit", instance="b"}': "_x40 1x5"},
+        {9: [], 13: ['job="cqs-audit"'], 18: [], 35: ['job="cqs-audit"'], 42: []},
+    ),
     "CqsAuditStopped": Case(
         {
             'cqs_audit_read_until_seconds{instance="stopped"}': "0x59 3600x10",

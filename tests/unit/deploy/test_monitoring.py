@@ -31,9 +31,9 @@ FOREIGN = {
     "process_open_fds",
     "process_max_fds",
 }
-AUDITED = {"cqs_audit_lost", "cqs_audit_perhaps_ended"}
+AUDITED = {"cqs_audit_lost", "cqs_audit_perhaps_ended", "cqs_audit_resurrected"}
 """The streaming audit's gauges with the labels of a queue."""
-FOREIGN |= AUDITED | {"cqs_audit_read_until_seconds"}
+FOREIGN |= AUDITED | {"cqs_audit_read_until_seconds", "cqs_audit_recent_gaps", "cqs_audit_fifo_violations"}
 ADDED = {"instance", "job", "le"}
 """Labels that Prometheus itself or histograms add."""
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
