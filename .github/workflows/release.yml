@@ -104,12 +104,19 @@ jobs:
       - name: Start the image on its real base, and wait for its health check
         run: |
           docker build -f deploy/compose/Dockerfile -t cqs --load .
-          docker run --detach --name cqs --publish 127.0.0.1:9324:9324 cqs
+          docker run --detach --name cqs --publish 127.0.0.1:9324:9324 --env CQS_JOURNAL=full cqs
           trap 'docker logs cqs' EXIT
           timeout 90 sh -c 'until docker inspect -f "{{.State.Health.Status}}" cqs | grep -x healthy; do sleep 1; done'
           curl -fsS http://127.0.0.1:9324/ready
+          docker exec cqs cqs create orders
+          docker exec cqs cqs send orders hello
+          docker exec cqs cqs receive orders --delete
           docker stop cqs
           test "$(docker wait cqs)" = 0
+      - name: Audit that server's journal with the image that has Spark
+        run: |
+          docker build -f deploy/compose/Dockerfile --target audit -t cqs-audit --load .
+          docker run --volumes-from cqs cqs-audit audit stream journal --once
       - uses: docker/login-action@v4
         with:
           registry: ghcr.io
@@ -131,6 +138,24 @@ jobs:
         with:
           subject-name: ${{ needs.build.outputs.image }}
           subject-digest: ${{ steps.push.outputs.digest }}
+          push-to-registry: true
+      - id: push-audit
+        uses: docker/build-push-action@v7
+        with:
+          context: .
+          file: deploy/compose/Dockerfile
+          target: audit
+          platforms: linux/amd64,linux/arm64
+          push: true
+          tags: ${{ needs.build.outputs.image }}:${{ needs.build.outputs.version }}-audit
+          labels: |
+            org.opencontainers.image.source=${{ github.server_url }}/${{ github.repository }}
+            org.opencontainers.image.revision=${{ github.sha }}
+            org.opencontainers.image.version=${{ needs.build.outputs.version }}
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ needs.build.outputs.image }}
+          subject-digest: ${{ steps.push-audit.outputs.digest }}
           push-to-registry: true
 
   chart:

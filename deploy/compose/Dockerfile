@@ -1,11 +1,28 @@
-# CQS with the clients of PostgreSQL, Redis and Cassandra. From the repository's root:
+# CQS with the clients of PostgreSQL, Redis, Cassandra and S3. From the repository's root:
 #   docker build -f deploy/compose/Dockerfile -t cqs .
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.14-slim AS build
 COPY . /source
-RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra,otel]"
+RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra,otel,s3]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
+FROM build AS build-audit
+RUN /opt/cqs/bin/pip install --no-cache-dir "/source[spark]"
+
+# With `--target audit`: an image for `cqs audit`, which also has Spark and Java.
+FROM python:3.14-slim AS audit
+# Spark's scripts call ps.
+RUN apt-get update && apt-get install -y --no-install-recommends default-jre-headless procps && rm -rf /var/lib/apt/lists/*
+RUN useradd --system --uid 999 --create-home --home-dir /var/lib/cqs cqs
+COPY --from=build-audit /opt/cqs /opt/cqs
+ENV PATH=/opt/cqs/bin:$PATH
+USER cqs
+WORKDIR /var/lib/cqs
+VOLUME /var/lib/cqs
+ENTRYPOINT ["python", "/opt/cqs/entrypoint.py"]
+CMD ["audit", "--help"]
+
+# The server comes last, which makes it the default target.
 FROM python:3.14-slim
 # For the health checks that people write in their own Compose files.
 RUN apt-get update && apt-get install -y --no-install-recommends curl && rm -rf /var/lib/apt/lists/*

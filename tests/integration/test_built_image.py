@@ -40,7 +40,7 @@ def run(*words):
 
 def make_base(buildah, folder):
     """Stores the stand-in, whose pip installs only from /wheels. It has no curl: the Dockerfile must install that."""
-    (name,) = set(re.findall(r"(?m)^FROM (\S+)", DOCKERFILE.read_text()))
+    (name,) = set(re.findall(r"(?m)^FROM (\S+:\S+)", DOCKERFILE.read_text()))
     run("mmdebstrap", "--variant=apt", "--include=python3-venv,python-is-python3", DEBIAN, folder / "base.tar")
     base = run(*buildah, "from", "scratch")
     run(*buildah, "add", base, folder / "base.tar", "/")
@@ -115,7 +115,7 @@ def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message
 
         assert run(*inside, "id", "-u") == "999"
         assert cqs.__version__ in run(*inside, *config["Entrypoint"], "--version")
-        run(*inside, "python", "-c", "import asyncpg, cassandra.cluster, hiredis")
+        run(*inside, "python", "-c", "import asyncpg, cassandra.cluster, hiredis, obstore")
         assert check_health() == 1
         with serving(inside, config):
             assert check_health() == 0

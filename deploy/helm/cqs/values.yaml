@@ -55,6 +55,26 @@ cluster:
     deadlineSeconds: 7000
     image: cassandra:5.0
 
+audit:
+  # s3://BUCKET/PREFIX, for this release alone. The servers upload their journals there, and one more pod audits them.
+  url: ""
+  # A Secret whose keys become variables of the servers and the audit: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+  # AWS_REGION, and AWS_ENDPOINT_URL_S3 outside AWS. Empty: they rely on serviceAccountName or env.
+  secretName: ""
+  # The image with Spark, with its tag. Empty: that of the servers, with -audit after its tag.
+  image: ""
+  # How far the clocks of the machines may differ.
+  clockSkewMs: 100
+  # More options of `cqs audit stream`, such as --memory=2g. Give the pod three times that memory.
+  args: []
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 3Gi}
+  # The volume with the audit's state and findings. Kubernetes does not let an upgrade change these.
+  storage:
+    size: 10Gi
+    className: ""
+
 # These need the Prometheus Operator.
 prometheus:
   podMonitor: false

@@ -12,6 +12,7 @@ import yaml
 
 import cqs
 from deploy.helm.manifests import CHART, EXAMPLES, MANIFESTS, REPOSITORY, render_manifests
+from spark_jobs import streaming
 from tests.needs import absent
 from tests.sdk.toolchains import helm_folder, kubernetes_schemas_folder
 from tests.unit.sources import ROOT
@@ -47,6 +48,9 @@ CASES = {
     "pair with options": PAIR | OPTIONS,
     "cluster with options": CLUSTER | OPTIONS | {"settings": CLUSTER["settings"] | OPTIONS["settings"]},
 }
+AUDIT = {"url": "s3://journals/shop", "secretName": "bucket"}
+AUDITED = {f"audited {name}": CASES[name] | {"audit": AUDIT} for name in ("embedded", "pair with options", "cluster")}
+CASES |= AUDITED
 SECRET = {
     "master-key": "A" * 43 + "=",
     "users.toml": "",
@@ -78,8 +82,8 @@ def render(helm, values, chart=CHART):
     return [part for part in yaml.safe_load_all(done.stdout) if part]
 
 
-def find(parts, *kinds):
-    (part,) = [part for part in parts if part["kind"] in kinds]
+def find(parts, *kinds, name="shop"):
+    (part,) = [part for part in parts if part["kind"] in kinds and part["metadata"]["name"] == name]
     return part
 
 
@@ -165,7 +169,49 @@ def test_the_packaged_chart_has_our_alerts_for_the_job_that_it_scrapes(program, 
 
     assert monitor["selector"]["matchLabels"] == labels and labels[monitor["jobLabel"]] == "shop"
     assert monitor["podMetricsEndpoints"][0]["authorization"]["credentials"] == {"name": "mine", "key": "metrics-token"}
-    assert find(parts, "PrometheusRule")["spec"] == yaml.safe_load(alerts.replace('job="cqs"', 'job="shop"'))
+    assert find(parts, "PrometheusRule")["spec"] == yaml.safe_load(alerts.replace('job="cqs', 'job="shop'))
+
+
+@pytest.mark.parametrize("case", AUDITED)
+def test_the_audit_reads_what_the_servers_upload_and_is_not_taken_for_one(helm, case):
+    parts = render(helm, AUDITED[case])
+    stream = find(parts, "StatefulSet", name="shop-audit")["spec"]
+    (audit,) = stream["template"]["spec"]["containers"]
+    (server,) = find(parts, "StatefulSet", "Deployment")["spec"]["template"]["spec"]["containers"]
+    variables = {one["name"]: one.get("value") for one in server["env"]}
+    options = dict(word.split("=") for word in audit["args"][3:])
+    mounts = {one["name"]: one["mountPath"] for one in audit["volumeMounts"]}
+
+    assert (variables["CQS_JOURNAL"], audit["args"][:3]) == ("full", ["audit", "stream", variables["CQS_JOURNAL_URL"]])
+    assert variables["CQS_AUDIT_URL"] == f"http://shop-audit:{options['--metrics-port']}"
+    assert audit["envFrom"] == server["envFrom"] == [{"secretRef": {"name": "bucket"}}]
+    assert audit["image"] == f"{server['image']}-audit"
+    assert Path(options["--output"]).is_relative_to(mounts[stream["volumeClaimTemplates"][0]["metadata"]["name"]])
+    for part in parts:
+        if selector := part.get("spec", {}).get("selector"):
+            is_match = selector.get("matchLabels", selector).items() <= stream["template"]["metadata"]["labels"].items()
+            assert is_match == (part["metadata"]["name"] == "shop-audit")
+
+
+def test_the_audit_accepts_its_options(helm, monkeypatch):
+    pod = find(render(helm, {"audit": AUDIT}), "StatefulSet", name="shop-audit")["spec"]["template"]["spec"]
+    monkeypatch.setattr(streaming, "_run", lambda options: options.metrics_port)
+
+    assert streaming.main(pod["containers"][0]["args"][2:]) == pod["containers"][0]["ports"][0]["containerPort"]
+
+
+def test_the_audit_gets_the_metrics_token_and_no_other_secret_of_the_servers(helm):
+    parts = render(helm, AUDITED["audited pair with options"])
+    pod = find(parts, "StatefulSet", name="shop-audit")["spec"]["template"]["spec"]
+    (endpoint,) = find(parts, "PodMonitor", name="shop-audit")["spec"]["podMetricsEndpoints"]
+
+    assert [one["secret"]["items"] for one in pod["volumes"]] == [[{"key": "metrics-token", "path": "metrics-token"}]]
+    assert {"name": "CQS_METRICS_TOKEN_FILE", "value": "/etc/cqs/metrics-token"} in pod["containers"][0]["env"]
+    assert endpoint["authorization"]["credentials"] == {"name": "mine", "key": "metrics-token"}
+
+
+def test_values_that_an_upgrade_reuses_need_no_section_for_the_audit(helm):
+    assert render(helm, {"audit": None}) == render(helm, {})
 
 
 @pytest.mark.parametrize(
@@ -173,6 +219,10 @@ def test_the_packaged_chart_has_our_alerts_for_the_job_that_it_scrapes(program, 
     [
         ({"image": {"repository": ""}}, "Set image.repository"),
         ({"image": {"repository": "registry.invalid:5000/cqs:1.2.3"}}, "image.tag"),
+        ({"audit": {"url": "/journals"}}, "s3://BUCKET/PREFIX"),
+        ({"audit": {"secretName": "bucket"}}, "need audit.url"),
+        ({"audit": AUDIT, "settings": {"journal": "sampled"}}, "decides the setting journal"),
+        ({"audit": AUDIT, "image": {"repository": REPOSITORY, "tag": "1@sha256:0"}}, "set audit.image"),
         ({"replicas": 2}, "replicas"),
         ({"setup": "three"}, "setup"),
         ({"settings": {"master_key": "x"}}, "master_key is a secret"),

@@ -32,6 +32,11 @@ tolerations: {{ toJson . }}
 {{- define "cqs.variables" -}}
 {{- $all := dict "host" "0.0.0.0" }}
 {{- if eq .Values.setup "pair" }}{{ $_ := set $all "postgres_file" "/etc/cqs/postgres" }}{{ end }}
+{{- with (.Values.audit).url }}
+{{- /* The usual journal_max would fill the volume of one server, or get a pod evicted. */}}
+{{- $_ := merge $all (dict "journal" "full" "journal_url" . "journal_max" "1GB") }}
+{{- $_ := set $all "audit_url" (printf "http://%s-audit:9325" $.Release.Name) }}
+{{- end }}
 {{- range $name, $key := .Values.secret.files }}{{ $_ := set $all $name (print "/etc/cqs/" $key) }}{{ end }}
 {{- range $name, $value := .Values.settings }}{{ $_ := set $all $name $value }}{{ end }}
 {{- range $name, $value := $all }}
@@ -107,6 +112,9 @@ spec:
         {{- $isIpv6 := contains ":" (.Values.settings.host | default "") }}
         - {name: CQS_NODE_URL, value: "{{ $scheme }}://{{ ternary "[$(POD_IP)]" "$(POD_IP)" $isIpv6 }}:9324"}
         {{- end }}
+      {{- with (.Values.audit).secretName }}
+      envFrom: [{secretRef: {name: {{ quote . }}}}]
+      {{- end }}
       ports: [{name: sqs, containerPort: 9324}]
       {{- if or $isPair $isCluster }}
       # Keep serving until the Service has removed the pod; then SIGTERM.

@@ -42,6 +42,17 @@
 {{- fail "Set prometheus.tlsConfig if, and only if, tls.enabled and prometheus.podMonitor are both true." }}
 {{- end }}
 {{- end }}
+{{- with .Values.audit }}
+{{- if .url }}
+{{- if not (regexMatch "^s3://[^/@:]+(/.*)?$" .url) }}{{ fail "audit.url must have the form s3://BUCKET/PREFIX." }}{{ end }}
+{{- range list "journal" "journal_url" "journal_node" "audit_url" }}
+{{- if has . $given }}{{ fail (printf "With audit.url, the chart decides the setting %s; remove it." .) }}{{ end }}
+{{- end }}
+{{- if and (contains "@" $.Values.image.tag) (not .image) }}{{ fail "image.tag has a digest, so set audit.image too." }}{{ end }}
+{{- else if or .secretName .image .args (.storage).className }}
+{{- fail "The values below audit need audit.url." }}
+{{- end }}
+{{- end }}
 {{- /* The jobs do not read that file, and the probes and the volume would not follow it. */}}
 {{- with regexFind `(?m)^[ \t]*(cassandra[\w-]*|port|data[_-]dir|tls[_-](cert|key))[ \t]*=` .Values.config }}
 {{- fail (printf "config has the line %q. Use it for queues and topics, and the chart's other values for settings." .) }}

@@ -27,5 +27,5 @@ metadata:
   name: {{ quote .Release.Name }}
   labels: {{ toJson .Values.prometheus.labels }}
 spec:
-  {{- .Files.Get "alerts.yml" | replace `job="cqs"` (printf "job=%q" .Release.Name) | nindent 2 }}
+  {{- .Files.Get "alerts.yml" | replace `job="cqs` (print `job="` .Release.Name) | nindent 2 }}
 {{- end }}

@@ -1,0 +1,102 @@
+{{- if (.Values.audit).url }}
+{{- $audit := .Values.audit }}
+{{- /* A label of its own keeps the pod out of the servers' Service, budget, affinity and monitor. */}}
+{{- $name := print .Release.Name "-audit" }}
+{{- $token := .Values.secret.files.metrics_token_file }}
+{{- $annotations := deepCopy .Values.podAnnotations }}
+{{- if not .Values.prometheus.podMonitor }}
+{{- $_ := mergeOverwrite $annotations (dict "prometheus.io/port" "9325" "prometheus.io/scheme" "http") }}
+{{- $_ := merge $annotations (dict "prometheus.io/scrape" "true") }}
+{{- end }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {app: {{ $name }}}
+spec:
+  clusterIP: None
+  selector: {app: {{ $name }}}
+  ports: [{name: metrics, port: 9325, targetPort: metrics}]
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+spec:
+  # Do not raise: the state belongs to one process.
+  replicas: 1
+  serviceName: {{ $name }}
+  # Otherwise an upgrade would not replace a pod that a wrong value keeps from starting.
+  podManagementPolicy: Parallel
+  volumeClaimTemplates:
+    - metadata:
+        name: state
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ quote $audit.storage.size }}}}
+        {{- with $audit.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+  selector: {matchLabels: {app: {{ $name }}}}
+  template:
+    metadata:
+      labels: {app: {{ $name }}}
+      annotations: {{ toJson $annotations }}
+    spec:
+      {{- include "cqs.podDefaults" . | nindent 6 }}
+      containers:
+        - name: audit
+          {{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ $audit.image | default (printf "%s:%s-audit" .Values.image.repository $tag) | quote }}
+          args:
+            - audit
+            - stream
+            - {{ replace "$" "$$" $audit.url | quote }}
+            - --output=/var/lib/cqs/audit
+            - {{ print "--metrics-host=" (.Values.settings.host | default "0.0.0.0") | quote }}
+            - --metrics-port=9325
+            - --clock-skew-ms={{ int $audit.clockSkewMs }}
+            {{- range $audit.args }}
+            - {{ quote . }}
+            {{- end }}
+          {{- $variables := .Values.env }}
+          {{- if $token }}
+          {{- $variables = append $variables (dict "name" "CQS_METRICS_TOKEN_FILE" "value" (print "/etc/cqs/" $token)) }}
+          {{- end }}
+          env: {{ toJson $variables }}
+          {{- with $audit.secretName }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
+          ports: [{name: metrics, containerPort: 9325}]
+          readinessProbe: {tcpSocket: {port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
+          resources: {{ toJson $audit.resources }}
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/cqs}
+      {{- with $token }}
+            - {name: token, mountPath: /etc/cqs, readOnly: true}
+      volumes:
+        - name: token
+          secret:
+            secretName: {{ include "cqs.secret" $ }}
+            defaultMode: 0440
+            items: [{key: {{ quote . }}, path: {{ quote . }}}]
+      {{- end }}
+{{- if .Values.prometheus.podMonitor }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson .Values.prometheus.labels }}
+spec:
+  selector: {matchLabels: {app: {{ $name }}}}
+  jobLabel: app
+  podMetricsEndpoints:
+    - port: metrics
+      interval: 30s
+      {{- with $token }}
+      authorization: {credentials: {name: {{ include "cqs.secret" $ }}, key: {{ quote . }}}}
+      {{- end }}
+{{- end }}
+{{- end }}
