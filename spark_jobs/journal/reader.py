@@ -10,14 +10,17 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from operator import itemgetter
 from typing import Any
 
+import msgspec
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from cqs.events import COLUMNS, VERSION, EventName
+from cqs.runs import Run, decode_runs, encode_runs, keep_latest
 from spark_jobs.common import session
 from spark_jobs.common.arguments import check_journal_dirs, escape_glob
 from spark_jobs.common.errors import NoJournal, UnknownVersion
@@ -112,7 +115,8 @@ def _select(lines: DataFrame, integrity: Integrity, is_wanted: Column) -> DataFr
         events = events.where(~F.col("path").isin(integrity.duplicates))
     if integrity.is_overlapping:
         events = events.dropDuplicates(["node", "incarnation", "number"])
-    return events.fillna(DEFAULTS).drop("text", "crc", "is_bad", "v", "file", "sampled", "checksum", "predecessor")
+    unused = "text", "crc", "is_bad", "v", "file", "sampled", "checksum", "predecessor", "runs"
+    return events.fillna(DEFAULTS).drop(*unused)
 
 
 def _parts(folders: Sequence[str], stage: str, *, is_running: bool) -> list[tuple[Sequence[str], str]]:
@@ -194,7 +198,13 @@ def summarize_files(lines: DataFrame) -> list[FileSummary]:
     found = collect_all(
         foreign=versions.where(f"v != {VERSION}").distinct().limit(100),
         paths=aggregate(lines, ["path"], "count_if(is_bad) AS bad"),
-        followers=lines.where("NOT is_bad AND predecessor != ''").select(*by, "predecessor"),
+        texts=aggregate(
+            lines.where(f"NOT is_bad AND (predecessor != '' OR {event_in(EventName.ALIVE)} AND run IS NOT NULL)"),
+            by,
+            "coalesce(max(predecessor), '') AS predecessor",
+            "coalesce(max(array_max(run)), '') AS run",
+            "flatten(collect_list(runs)) AS runs",
+        ),
         sums=aggregate(  # Of numbers only: for a text Spark would sort all events.
             _split(lines),
             by,
@@ -219,14 +229,20 @@ def summarize_files(lines: DataFrame) -> list[FileSummary]:
     if found["foreign"]:
         raise UnknownVersion(_describe_versions(found["foreign"]))
     bad, place_of = {row["path"]: row["bad"] for row in found["paths"]}, itemgetter(*by)
-    predecessors = {place_of(row): row["predecessor"] for row in found["followers"]}
-    summaries = [
-        FileSummary(**row, bad=bad[row["path"]], predecessor=predecessors.get(place_of(row), ""))
-        for row in found["sums"]
-    ]
+    texts = {place_of(row): {**row, "runs": _join_runs(row["runs"])} for row in found["texts"]}
+    summaries = [FileSummary(**{**row, **texts.get(place_of(row), {})}, bad=bad[row["path"]]) for row in found["sums"]]
     return summaries + [
         FileSummary(path, bad=bad[path]) for path in sorted(bad.keys() - {one.path for one in summaries})
     ]
+
+
+def _join_runs(texts: Sequence[str]) -> str:
+    """Leaves out a text that was changed, which the file's checksum shows."""
+    runs: list[Run] = []
+    for text in texts:
+        with suppress(msgspec.DecodeError):
+            runs += decode_runs(text)
+    return encode_runs(keep_latest(runs).values())
 
 
 def _describe_versions(foreign: Sequence[Mapping[str, Any]]) -> str:
