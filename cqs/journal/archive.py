@@ -25,6 +25,7 @@ HOUR_MS = 3_600_000
 _SUFFIX = ".jsonl.gz"
 _PROBE = ".write-check"
 _S3_URL = re.compile(r"s3://(?P<bucket>[A-Za-z0-9._-]+)(/(?P<prefix>[^?#@]*))?")
+_ENDPOINT = re.compile(r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:(?P<port>\d{1,5}))?(/[\w./-]*)?", re.ASCII)
 _CREDENTIALS = (
     "AWS_ACCESS_KEY_ID",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -131,9 +132,7 @@ class _Bucket(Archive):
         except ImportError as error:
             raise OSError("the S3 client is not installed: pip install 'cqs-server[s3]'") from error
         _check_credentials()
-        endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL", "")
-        if endpoint and not re.fullmatch(r"https?://[\w.:\[\]-]+(/[\w./-]*)?", endpoint, re.ASCII):
-            raise OSError('AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be a URL such as "https://s3.example.org"')
+        endpoint = _read_endpoint()
         with _raising_os_errors():
             self._store = S3Store(
                 bucket,
@@ -160,8 +159,22 @@ class _Bucket(Archive):
                         yield Entry(one["path"], one["size"], round(one["last_modified"].timestamp() * 1_000))
 
 
+def _read_endpoint() -> str:
+    """The URL of the storage; "" = Amazon's. obstore panics at a malformed one."""
+    for name in ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"):
+        if name in os.environ:
+            match = _ENDPOINT.fullmatch(os.environ[name])
+            if match is None or int(match["port"] or 0) > 65_535:
+                raise OSError(f'{name} must be unset, or a URL such as "https://s3.example.org"')
+            return match[0]
+    return ""
+
+
 def _check_credentials() -> None:
-    """obstore knows neither of the last two variables, and would use the machine's role in spite of them."""
+    """obstore panics at a line break in a header, and uses the machine's role even if told to use a profile or none."""
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
+        if not os.environ.get(name, "").isprintable():
+            raise OSError(f"{name} has a line break or another invisible character: remove it")
     if any(os.environ.get(name) for name in _CREDENTIALS):
         return
     if os.environ.get("AWS_PROFILE") or os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true":

@@ -9,7 +9,7 @@ from packaging.requirements import Requirement
 
 from tests.sdk.toolchains import ROOT, run
 
-EXTRAS = ("cassandra", "django", "otel", "postgres", "redis", "sqlalchemy")
+EXTRAS = ("cassandra", "django", "otel", "postgres", "redis", "s3", "sqlalchemy")
 """All that users install, except `spark`: its tests take a part of their own."""
 _UNUSED_TOOLS = ("aiobotocore", "celery", "cqs-server", "playwright")
 _PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

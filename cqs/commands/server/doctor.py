@@ -16,13 +16,13 @@ from cqs.util.interrupt import loading
 @with_settings
 @click.option("-o", "--output", "form", type=click.Choice(["text", "json"]), default="text", help="Output format.")
 def command(form: str, **given: object) -> None:
-    """Check a configuration, this machine and the servers it names. Changes nothing.
+    """Check a configuration, this machine and the servers it names. Changes no data.
 
     Takes the flags of `cqs serve`. Checks whether a server with these settings would start (address, workers, users,
     declared queues); whether each subscription could deliver; the open-file limit, data directory, journal, disk and
     certificate; each Redis server (password, version, role, persistence, eviction, memory, clock); and Cassandra
     (schema, replication, commit log, data centre, clocks, the last repair). Exits with 1 on errors, and with 0 if there
-    are only warnings.
+    are only warnings. To try journal_url, it writes the empty file .write-check there.
     """
     loaded = load_settings(given)
     with loading():

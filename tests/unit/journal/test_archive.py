@@ -81,7 +81,13 @@ def test_a_refused_connection_names_the_endpoint(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "told"), [("AWS_ACCESS_KEY_ID", "", "no credentials"), ("AWS_ENDPOINT_URL_S3", "a b", "a URL")]
+    ("name", "value", "told"),
+    [
+        ("AWS_ACCESS_KEY_ID", "", "no credentials"),
+        ("AWS_ENDPOINT_URL_S3", "", "a URL"),
+        ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:99999", "a URL"),
+        ("AWS_SESSION_TOKEN", "hush\n", "a line break"),
+    ],
 )
 def test_unusable_variables_are_refused_before_any_request(monkeypatch, name, value, told):
     use(S3Server(0), monkeypatch)
