@@ -13,6 +13,9 @@ from its own journal. In a cluster the records stay LATE_MS_MAX behind, and the 
 A queue is read after a start, and then from each send until a record shows it empty. In a cluster the node that sweeps
 does that, and learns of sends from their marks. With several data centres nothing is recorded: a message that one has
 acknowledged may be missing in the other for any length of time.
+
+Each round ends with a record for all queues together, which tells the audit of a window how far back it must read. A
+send may have failed to set its mark, so in a cluster that record is no later than the last pass over every queue.
 """
 
 from __future__ import annotations
@@ -36,6 +39,8 @@ PAUSE_S, PAUSE_FACTOR = 0.01, 9
 """It pauses before each read, and after it for so many times as long as the read took, up to PERIOD_MS."""
 UNSEEN_AT_ONCE = 200
 """In a cluster, a round reads so many of the queues that have no record yet and no mark."""
+PASS_MS = 1_800_000
+"""In a cluster, the queues without a mark are read again after this time."""
 QUEUES_AT_ONCE = 1_000
 """After so many, requests get their turn."""
 _log = structlog.get_logger("cqs.journal")
@@ -58,7 +63,9 @@ class OldestRecorder:
         self._recorded: dict[int, int] = {}
         """The address whose time was recorded last."""
         self._unseen: list[int] | None = None
-        """The queues that were not read since this node took up the work, the most urgent last; None = it has not."""
+        """The queues that this pass has not read, the most urgent last; None = this node has not taken up the work."""
+        self._pass_began_ms = self._known_ms = 0
+        """A queue that is not due holds nothing that was stored before `_known_ms`."""
         self._behind_ms = 0 if engine.cluster.election is None else SKEW_MS_MAX  # A failover may bring another clock.
         if not engine.cluster.is_standalone:
             self._behind_ms = LATE_MS_MAX + SKEW_MS_MAX
@@ -76,7 +83,7 @@ class OldestRecorder:
         clock, cluster, problem = self._engine.clock, self._engine.cluster, ""
         self._take_arrivals()
         if cluster.homes is not None or not cluster.maintenance.is_held:
-            self._due, self._recorded, self._unseen = {}, {}, None
+            self._due, self._recorded, self._unseen, self._known_ms = {}, {}, None, 0
             return
         uids = self._list_due()
         for batch in [uids] if cluster.is_standalone else [[uid] for uid in uids]:
@@ -90,6 +97,9 @@ class OldestRecorder:
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), PERIOD_MS / 1_000))
         if problem:
             _log.warning("oldest_not_recorded", reason=problem)
+        elif self._known_ms and cluster.maintenance.is_held:
+            starts_ms = (ids.ms_of(due.start) for due in self._due.values())
+            self._journal.oldest_of_all(min([self._known_ms - self._behind_ms, *starts_ms]))
 
     def _take_arrivals(self) -> None:
         arrivals, now_ms = self._journal.take_arrivals(), self._engine.clock.now_ms()
@@ -104,13 +114,17 @@ class OldestRecorder:
     def _list_due(self) -> list[int]:
         """Adds the queues that are unseen or marked, and forgets deleted ones."""
         engine, activity, now_ms = self._engine, self._engine.coherence.activity, self._engine.clock.now_ms()
-        if self._unseen is None:
+        is_stale = not (engine.cluster.is_standalone or self._unseen) and now_ms - self._pass_began_ms >= PASS_MS
+        if self._unseen is None or is_stale:
+            self._pass_began_ms = now_ms
             self._unseen = [queue.uid for queue in sorted(engine.registry, key=activity.__contains__)]
         if engine.cluster.is_standalone:
             added, self._unseen = self._unseen, []
         else:
             added = self._unseen[-UNSEEN_AT_ONCE:] + [queue.uid for queue in activity.list_marked()]
             del self._unseen[-UNSEEN_AT_ONCE:]
+        if not self._unseen:
+            self._known_ms = now_ms if engine.cluster.is_standalone else self._pass_began_ms
         for uid in added:
             self._add_due(uid, self._recorded.get(uid, 0), now_ms)
         for known in (self._due, self._recorded):

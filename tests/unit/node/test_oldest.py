@@ -44,6 +44,8 @@ class Watch:
         self.journal.flush()
         lines = [line for path in sorted(self.folder.iterdir()) for line in lines_of(path) if line.oldest_ms]
         new, self._read = lines[self._read :], len(lines)
+        self.of_all = [line.oldest_ms for line in new if not line.uid]
+        new = [line for line in new if line.uid]
         assert all(line.uid in self.bench.engine.registry.uids for line in new)
         return {line.queue: line.oldest_ms for line in new}
 
@@ -93,6 +95,20 @@ async def test_the_record_follows_the_store_and_is_not_repeated(watch):
     await bench.store.delete(queue, await held(bench.store, queue))
     assert (await node.step())["orders"] > sent_ms
     assert await node.step() == {}
+
+
+async def test_each_round_records_the_oldest_message_of_all_queues(watch):
+    node = await watch()
+    queue, _ = await node.bench.create("orders"), await node.bench.create("idle")
+    (address,) = await send_spaced(node.bench, queue, 1)
+    for _ in range(2):
+        await node.step()
+        assert node.of_all == [ids.ms_of(address)]
+
+    await node.bench.store.delete(queue, [address])
+    began_ms = node.bench.clock.now_ms()
+    await node.step()
+    assert node.of_all == [began_ms]
 
 
 @pytest.mark.parametrize("is_moved", [False, True])
@@ -194,6 +210,27 @@ async def test_in_a_cluster_one_node_records_what_any_has_sent_until_the_queue_i
     await activity.read()
     assert (await node.step())["orders"] > ids.ms_of(address)
     assert await node.step() == {}
+
+
+async def test_the_record_of_all_queues_never_passes_a_message_whose_mark_failed(watch):
+    town, a, b, queue = await two_nodes()
+    await town.pass_ms(4_000)
+    leader = max([a, b], key=lambda node: node.engine.cluster.maintenance.is_held)
+    leader.engine.cluster.maintenance.hold_forever()
+    node = await watch(leader)
+    for _ in range(2):
+        await node.step()
+        town.clock.advance_ms(oldest.PERIOD_MS)
+    unmarked = Message(address=leader.engine.addresses.next(), body="x", sent_ms=town.clock.now_ms())
+    await town.store.append(queue, [unmarked])
+
+    town.clock.advance_ms(oldest.PASS_MS // 2)
+    assert await node.step() == {}
+    assert node.of_all[0] < ids.ms_of(unmarked.address)
+
+    town.clock.advance_ms(oldest.PASS_MS)
+    await node.step()
+    assert node.of_all == [ids.ms_of(unmarked.address)]
 
 
 async def test_a_purge_that_this_node_has_not_heard_of_hides_no_message(watch):
