@@ -9,8 +9,9 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 
-from pyspark.sql import SparkSession
+from pyspark.sql import DataFrame, SparkSession
 
+from spark_jobs.archive_audit import audit_archives
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
 from spark_jobs.common.arguments import (
@@ -25,9 +26,10 @@ from spark_jobs.common.arguments import (
 )
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
-from spark_jobs.common.files import needs_spark
+from spark_jobs.common.files import local_journal, needs_spark, remove
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
 from spark_jobs.common.workers import prepare_workers
+from spark_jobs.journal.archive import INCOMING, is_archive
 from spark_jobs.report.page import prepare_output, write_report
 from spark_jobs.stores.live import WindowOptions, add_window_arguments, check_clock_not_ahead, now_ms, snapshot_store
 from spark_jobs.stores.options import add_store_arguments, check_store, dropped_ms, read_store, store_settings
@@ -57,7 +59,8 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     asked = WindowOptions.of(options)
     check_store(options, is_running=asked is not None)
     read_from_s = asked.window(now_ms(), None).reach.files_from_ms / 1_000 if asked else 0.0
-    settings = settings_for(options.folders, read_from_s) | store_settings(options)
+    is_size_known = all(local_journal(folder) and not is_archive(folder) for folder in options.folders)
+    settings = (settings_for(options.folders, read_from_s) if is_size_known else {}) | store_settings(options)
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark):
@@ -72,12 +75,29 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
 def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
     """Runs the audit that the options describe. With servers still running, what is stored is read before the journals.
     Raises JobError."""
+    folders, output = options.folders, options.output
+    if any(map(is_archive, folders)):
+        try:
+            rules, stored = _read_evidence(spark, options, f"{output}/{INCOMING}/store")
+            found = audit_archives(spark, folders, output, rules, stored)
+        finally:
+            remove(f"{output}/{INCOMING}")
+    else:
+        rules, stored = _read_evidence(spark, options, f"{output}/stage/store")
+        found = audit(spark, folders, output, rules, stored)
+    if rules.window is not None:
+        check_clock_not_ahead(found.until_ms, options.clock_skew_ms)
+    return found
+
+
+def _read_evidence(spark: SparkSession, options: argparse.Namespace, stage: str) -> tuple[Rules, DataFrame | None]:
+    """The assumptions, and what is stored. `stage` is a directory for the copy of a running store."""
     asked, window = WindowOptions.of(options), None
     if asked is None:
         stored = read_store(spark, options, options.data_dir)
     else:
         ask = partial(read_store, spark, options, options.data_dir, is_running=True)
-        stored, window = snapshot_store(ask, asked, options.folders, f"{options.output}/stage/store", options.fetch)
+        stored, window = snapshot_store(ask, asked, options.folders, stage, options.fetch)
     rules = Rules(
         is_drained=options.drained,
         has_all_nodes=options.all_nodes or bool(options.data_dir),
@@ -86,16 +106,13 @@ def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
         window=window,
         dropped_ms=dropped_ms(options, now_ms()),
     )
-    found = audit(spark, options.folders, options.output, rules, stored)
-    if window is not None:
-        check_clock_not_ahead(found.until_ms, options.clock_skew_ms)
-    return found
+    return rules, stored
 
 
 def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=prog, description="Audit event journals.")
     parser.add_argument(
-        "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
+        "folders", nargs="+", type=location, metavar="FOLDER", help="the journal_url, or the directories of all nodes"
     )
     parser.add_argument(
         "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"

@@ -16,6 +16,7 @@ from typing import Any
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from cqs.events import EventName
 from spark_jobs.checks import deliveries, publishes
 from spark_jobs.checks.fairness import count_turns
 from spark_jobs.checks.fifo import build_timeline, check_timeline
@@ -29,12 +30,12 @@ from spark_jobs.checks.publishes import Publishes
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict
-from spark_jobs.checks.window import Window, filter_findings, is_within
+from spark_jobs.checks.window import Window, filter_findings, format_utc, is_within
 from spark_jobs.common import files
 from spark_jobs.common.staging import materialize, union_all, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.reader import Journal, read_journal
-from spark_jobs.journal.tables import QUEUE, STORED, select_steps, sent_at_ms
+from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
 
 OUTPUT_TABLES = (
     *(*GROUPS, *POOL_TABLES, *publishes.TABLES),
@@ -61,6 +62,10 @@ class Rules:
     """The period that is judged; None: everything, of servers that have stopped."""
     queue_prefix: str = ""
     """If given, only the queues whose names begin with it are judged, and no topics."""
+    is_excerpt: bool = False
+    """The folders lack the files from before the window's reach."""
+    gone_before_ms: int = 0
+    """The messages that were sent before this had left the store when the window began."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +100,8 @@ def audit(
     try:
         reach = rules.window.reach if rules.window else None
         journal = read_journal(spark, folders, f"{output}/stage", reach)
+        if rules.window and rules.gone_before_ms:
+            journal = _omit_gone_messages(journal, rules.gone_before_ms, rules.window)
         if rules.queue_prefix:
             events = journal.events.where(F.col("queue").startswith(rules.queue_prefix))
             journal = replace(journal, events=events, publishes=None)
@@ -103,6 +110,13 @@ def audit(
         return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
     finally:
         files.remove(f"{output}/stage")
+
+
+def _omit_gone_messages(journal: Journal, before_ms: int, window: Window) -> Journal:
+    """Without their events before the window: one node's first file may have the send of a message whose delete is in
+    an unread file of another. A move stays, since it begins a younger message."""
+    is_gone = f"address != '' AND {sent_at_ms()} < {before_ms} AND at_ms < {window.since_ms}"
+    return replace(journal, events=journal.events.where(f"({is_gone}) IS NOT TRUE OR {event_in(EventName.MOVED)}"))
 
 
 def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
@@ -136,7 +150,7 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
         span_ms=rules.bucket_ms,
         output=output,
     )
-    totals, rows = tables.collect(**_count_doubts(journal, messages, found, window))
+    totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules))
     doubts = rows.pop("of_messages")[0] | rows.pop("of_findings")[0]
     skew_ms = max(behind_ms or 0, doubts["stepped_ms"] or 0)
     totals = replace(
@@ -204,12 +218,11 @@ def _count_orders(messages: DataFrame, span_ms: int) -> DataFrame:
     return count_order(places, [*LABELS, "from_ms", *(f"of_{name}" for name in GROUPS)])
 
 
-def _count_doubts(
-    journal: Journal, messages: DataFrame, found: DataFrame, window: Window | None
-) -> dict[str, DataFrame]:
+def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules: Rules) -> dict[str, DataFrame]:
     """`too_old` are messages in the store, or received in the window, of which the earlier events may not have been
     read."""
-    is_unread = f"{sent_at_ms()} < {window.reach.from_ms}" if window and journal.unread else "false"
+    window, has_unread = rules.window, journal.unread or rules.is_excerpt
+    is_unread = f"{sent_at_ms()} < {window.reach.from_ms}" if window and has_unread else "false"
     is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')" if window else "false"
     too_old = f"count_if({is_unread} AND (is_stored OR is_received_now)) AS too_old"
     return {
@@ -235,6 +248,8 @@ def _conclude(
     verdict = decide_verdict(totals, integrity, is_drained=rules.is_drained, store=store, publishes=published)
     if window:
         unread = [window.describe_unread(journal.unread)] if journal.unread else []
+        if rules.gone_before_ms:
+            unread = [f"messages sent before {format_utc(rules.gone_before_ms)} had left the store, and were not read"]
         verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
     period = journal.began_ms, journal.ended_ms
     return Audit(totals, verdict, integrity, {}, store, journal.nodes, *period, window, journal.unread, published)

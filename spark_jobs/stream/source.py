@@ -19,7 +19,14 @@ import msgspec
 from cqs.journal.archive import HOUR_MS, Archive, Entry
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
-from spark_jobs.journal.archive import copy_files, describe_unreadable, find_first_hour_ms, locate_copy, parse_hour_ms
+from spark_jobs.journal.archive import (
+    INCOMING,
+    copy_files,
+    describe_unreadable,
+    find_first_hour_ms,
+    locate_copy,
+    parse_hour_ms,
+)
 
 OFFSETS = "offsets"
 VERSION = 1
@@ -56,7 +63,7 @@ class ArchiveSource:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._archive, self._output, self._now_s, self._sleep = archive, output, now_s, sleep
-        self._copies = files.join(output, "incoming")
+        self._copies = files.join(output, INCOMING)
         self._offset = _read_offset(output)
         self._failures = 0
         self._quiet_since_s: float | None = None

@@ -19,6 +19,7 @@ from spark_jobs.checks.verdict import State
 from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores import live
 from tests.integration.process import until
+from tests.s3_server import serve_s3
 from tests.sdk.server_process import ServerProcess
 
 pytestmark = pytest.mark.extended
@@ -97,3 +98,28 @@ def test_server_is_audited_while_it_serves(spark: SparkSession, tmp_path: Path, 
     assert (lossy.verdict.state, lossy.verdict.lost) == (State.VIOLATED, 1)
     assert lossy.verdict.reasons[0] == "1 acknowledged message is lost"
     assert [row["address"] for row in lossy.tables["findings"] if row["kind"] == "lost"] == [waiting[7]]
+
+
+def test_audit_of_a_bucket_waits_for_the_uploads(
+    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (data := tmp_path / "data").mkdir()
+    with serve_s3() as s3:
+        for name, value in s3.environment.items():
+            monkeypatch.setenv(name, value)
+        server = ServerProcess(data, "--journal", "full", "--journal-url", "s3://journal")
+        server.start()
+        try:
+            with closing(LossyClient(server.url, "c", random.Random(2))) as client:
+                _send(client, client.create_queue("waiting", 30), 10)
+            sent_ms = live.now_ms()
+            until(lambda: live.now_ms() > sent_ms + MARGIN_MS)
+            given = ["s3://journal", f"--data-dir={data}", f"--output={tmp_path / 'audit'}", "--since=1h"]
+
+            found = run_audit(spark, _arguments([*given, f"--margin-ms={MARGIN_MS}"]))
+        finally:
+            server.kill()
+
+    assert (found.verdict.state, found.totals.acknowledged) == (State.PROVEN, 10), found.verdict
+    assert found.integrity.knows_servers
+    assert not (tmp_path / "audit" / "incoming").exists()
