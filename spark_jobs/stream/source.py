@@ -122,9 +122,10 @@ class ArchiveSource:
     def _copy(self, keys: Sequence[str]) -> tuple[list[str], set[str]]:
         """The paths of the copies, and the keys that failed."""
         files.remove(self._copies)
+        folder = f"{self._copies}/{self._offset.batch + 1}"  # The state tells a file from its repetition by the path.
         copied, doubtful, failed = set(keys), set(self._offset.failed), set()
         try:
-            copy_files(self._archive, keys, self._copies)
+            copy_files(self._archive, keys, folder)
             self._failures = 0
         except OSError:
             self._failures += 1
@@ -133,13 +134,13 @@ class ArchiveSource:
             copied, doubtful = set(), doubtful | copied
         for key in sorted(doubtful):
             try:
-                copy_files(self._archive, [key], self._copies)
+                copy_files(self._archive, [key], folder)
                 copied.add(key)
             except OSError as error:
                 if not isinstance(error, FileNotFoundError) or not self._is_removed(key):
                     sys.stderr.write(f"audit: {describe_unreadable(key, error)}\n")
                     failed.add(key)
-        return sorted({locate_copy(self._copies, key) for key in copied}), failed
+        return sorted({locate_copy(folder, key) for key in copied}), failed
 
     def _is_removed(self, key: str) -> bool:
         """A missing mount or bucket looks like a missing file, but has no other file either."""
