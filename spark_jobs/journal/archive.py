@@ -17,8 +17,8 @@ from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.session import is_submitted
 
-INCOMING = "incoming"
-"""The folder of the copies, in a job's output."""
+INCOMING = "cqs-audit-copies"
+"""The folder of the copies, in a job's output. It is removed, so it has a name that no user's folder has."""
 _DAY = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]"
 _COPIERS = ThreadPoolExecutor(8, "copier")
 """Kept, since each thread that writes to a URL gets a connection to the JVM."""

@@ -23,7 +23,7 @@ from typing import Any
 
 from cqs.events import EventName
 from cqs.journal.archive import HOUR_MS, Archive
-from spark_jobs.journal.archive import find_first_hour_ms, read_file
+from spark_jobs.journal.archive import find_first_hour_ms, parse_hour_ms, read_file
 from spark_jobs.journal.files import RECORDER_EVENTS
 from spark_jobs.journal.pruning import TimeRange
 
@@ -43,7 +43,7 @@ def list_keys(archive: Archive, reach: TimeRange, now_ms: int) -> list[str]:
     if (first_ms := find_first_hour_ms(archive)) is None:
         return []
     if not reach.from_ms:
-        return [entry.key for entry in archive.list_all()]
+        return [entry.key for entry in archive.list_all() if parse_hour_ms(entry.key) is not None]
     from_ms = max(first_ms, reach.from_ms - reach.skew_ms - MARGIN_MS)
     return [entry.key for entry in archive.list_hours(from_ms, int(min(now_ms + HOUR_MS, reach.files_until_ms)))]
 

@@ -78,6 +78,9 @@ def test_only_the_hours_within_reach_are_listed(servers):
 
     assert set(keys) >= {key for key, at_ms in uploaded.items() if at_ms >= from_ms}
     assert min(map(uploaded.get, keys)) >= from_ms - MARGIN_MS - HOUR_MS
+    (servers.root / "output").mkdir()
+    (servers.root / "output" / "copy.jsonl.gz").touch()
+    assert list_keys(servers.archive, TimeRange(), servers.now_ms()) == list(uploaded)
 
 
 def test_audit_waits_for_each_server_but_not_for_ever(servers, capsys):
@@ -126,5 +129,5 @@ def test_recent_hours_give_the_verdict(spark, servers, tmp_path, monkeypatch, fa
 
     assert (found.verdict.state, found.totals.acknowledged) == (state, 3), found.verdict
     assert fault is None or found.totals.of(fault) == 1
-    has_read_all = len(list(tmp_path.glob("out/incoming/journal/*"))) == len(list(servers.archive.list_all()))
+    has_read_all = len(list(tmp_path.glob("out/*/journal/*"))) == len(list(servers.archive.list_all()))
     assert has_read_all == (fault is Kind.RESURRECTED)

@@ -67,6 +67,13 @@ def test_old_hours_are_neither_listed_nor_remembered(world, monkeypatch):
     assert world.drain() == []
 
 
+def test_archive_inside_the_output_is_kept(world):
+    world.archive, world.output = open_archive(str(world.root.rename(world.folder / "incoming"))), world.folder
+    world.upload("a")
+    assert world.drain() == [(0, ["a"])]
+    assert len(list(world.archive.list_all())) == 1
+
+
 def test_interrupted_batch_runs_again(world):
     world.upload("a")
     assert next(world.follow()) == (0, ["a"])

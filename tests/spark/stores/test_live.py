@@ -122,4 +122,4 @@ def test_audit_of_a_bucket_waits_for_the_uploads(
 
     assert (found.verdict.state, found.totals.acknowledged) == (State.PROVEN, 10), found.verdict
     assert found.integrity.knows_servers
-    assert not (tmp_path / "audit" / "incoming").exists()
+    assert not (tmp_path / "audit" / "cqs-audit-copies").exists()
