@@ -24,7 +24,7 @@ from cqs.store.cassandra.addresses import split_address, write_timestamp
 from tests.cassandra_server import free_ports, to_flags
 from tests.contract.cassandra.home import ask
 from tests.integration.process import ROOT, serving, until
-from tests.integration.test_journal_upload import read_gauge
+from tests.integration.test_journal_upload import read_events, read_gauge
 from tests.needs import needs
 from tests.processes import children_of
 from tests.redis_server import RedisProcess
@@ -35,7 +35,7 @@ pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.extended, pytest
 URL = "s3://journal/cluster"
 DELAY_S = 20
 OUTAGE_S = 25
-"""Longer than the stream's delay, and than the others take to record the end of a killed node."""
+"""Longer than the stream's delay."""
 VERDICT_S_MAX = 420
 
 
@@ -126,6 +126,11 @@ def streaming(folder):
             process.terminate()
 
 
+def list_gaps(figures):
+    """The node of each gap, and whether the gap has an end."""
+    return {(gap["node"], gap["until_ms"] is not None) for gap in figures["gaps"]}
+
+
 def save_journal(folder):
     """For repeating the audit alone."""
     archive = open_archive(URL)
@@ -180,6 +185,8 @@ def test_after_restarts_a_kill_and_an_outage_just_the_removed_rows_are_lost(keys
             cause_trouble(cluster, s3)
         node = cluster.nodes["c"]
         until(lambda: cluster.consume(node, queue) or not read_rows(keyspace))
+        # Until the killed node is known to be dead, it might have deleted any message.
+        until(lambda: (now := read_figures()) and ("d", True) in list_gaps(now), VERDICT_S_MAX)
 
         removed = [node.call("SendMessage", QueueUrl=queue, MessageBody="removed")["MessageId"] for _ in range(5)]
         (tmp_path / "removed.json").write_text(json.dumps(removed))
@@ -196,4 +203,5 @@ def test_after_restarts_a_kill_and_an_outage_just_the_removed_rows_are_lost(keys
 
     assert sorted(one["message_id"] for one in figures["lost"] if one["kind"] == "lost") == sorted(removed)
     assert (figures["verdict"]["state"], figures["totals"]["lost"], figures["waiting"]) == ("violated", 5, 3)
-    assert {(gap["node"], gap["until_ms"] is not None) for gap in figures["gaps"]} == {("d", True)}
+    assert list_gaps(figures) == {("d", True)}
+    assert {one.node for one in read_events(tmp_path / "journal", "closed") if one.is_last} == {"a", "b", "e-1", "e-2"}
