@@ -131,7 +131,9 @@ def is_torn(spark: SparkSession, path: str) -> bool:
     source = place.getFileSystem(spark.sparkContext._jsc.hadoopConfiguration()).open(place)
     try:
         jvm.java.util.zip.GZIPInputStream(source).transferTo(jvm.java.io.OutputStream.nullOutputStream())
-    except Py4JJavaError:
+    except Py4JJavaError as error:
+        if error.java_exception.getClass().getName() not in ("java.io.EOFException", "java.util.zip.ZipException"):
+            raise
         return True
     finally:
         source.close()

@@ -31,12 +31,12 @@ from spark_jobs.checks.messages import CALL_COUNTS, build_messages, summarize_qu
 from spark_jobs.checks.missing_nodes import IS_UNRECEIVED, IS_UNSENT
 from spark_jobs.common.errors import JobError, UnknownVersion
 from spark_jobs.common.files import remove
-from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all, write_parquet
+from spark_jobs.common.staging import aggregate, collect_all, local_frame, materialize, union_all, write_parquet
 from spark_jobs.journal.files import mark_torn
 from spark_jobs.journal.integrity import FileSummary, Gap, check_integrity
 from spark_jobs.journal.reader import select_events, stage_lines, summarize_files
 from spark_jobs.journal.tables import IS_HISTORY, QUEUE, TIME_MS, event_in, select_steps, sent_at_ms
-from spark_jobs.stream import coverage, loss, order, state
+from spark_jobs.stream import backlog, coverage, loss, order, state
 from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
 from spark_jobs.stream.coverage import Delays
 from spark_jobs.stream.figures import publish
@@ -66,17 +66,21 @@ def process_batch(
     then = coverage.rewind(before.read_metadata(), delays, clock_ms)
     try:
         lines, new = _summarize(stage_lines(lines, f"{stage}/lines"), is_first=not then.files)
-        resize(sum(file.lines for file in new) + before.read_steps().count())
+        count = sum(file.lines for file in new) + before.read_steps().count()
+        resize(count)
         unread = coverage.select_unread(then.files, mark_torn(spark, new))
         integrity = check_integrity([*then.files, *unread], is_running=True)
         repeated = {file.path for file in new} - {file.path for file in unread}
         events = select_events(lines, integrity).where(~F.col("path").isin(list(repeated)))
         steps = union_all(before.read_steps(), select_steps(events).selectExpr("*", "true AS is_new"))
-        if integrity.is_overlapping or not {file.path for file in then.files}.isdisjoint(integrity.duplicates):
-            steps = steps.dropDuplicates(["node", "incarnation", "number", "event", "uid", "address", "at_ms"])
         now = coverage.advance(then, unread, delays, clock_ms, find_gaps)
         gaps = coverage.list_gaps(now, delays.delay_ms)
-        batch = _Batch(before, here, then, now, delays, stage)
+        batch = _Batch(before, here, then, now, delays, stage, f"{output}/backlog", number)
+        if taken := batch.take_back(steps):
+            resize(count + len(taken) * backlog.MESSAGES_A_FILE)
+            steps = union_all(steps, backlog.read_files(spark, batch.backlog, taken))
+        if integrity.is_overlapping or not {file.path for file in then.files}.isdisjoint(integrity.duplicates):
+            steps = steps.dropDuplicates(["node", "incarnation", "number", "event", "uid", "address", "at_ms"])
         counts, losses = batch.add_up(state.clamp_times(steps, clock_ms, delays.limit_ms(clock_ms)), gaps)
         listed = collect_all(lost=losses.orderBy(F.desc("at_ms"), "address").limit(loss.LISTED_MAX))["lost"]
         _set_aside(losses if listed else None, f"{output}/lost/batch={number}")
@@ -87,6 +91,7 @@ def process_batch(
     finally:
         remove(stage)
     remove(f"{output}/states/{number - STATES_KEPT}")
+    backlog.remove_files(batch.backlog, then.taken_back)
 
 
 @dataclass(slots=True)
@@ -99,6 +104,16 @@ class _Batch:
     now: StateMetadata
     delays: Delays
     stage: str
+    backlog: str
+    number: int
+
+    def take_back(self, steps: DataFrame) -> list[str]:
+        """The files of the backlog whose steps have to join these."""
+        names = []
+        if self.then.has_backlog:
+            names = backlog.find_touched(self.before.read("backlog", backlog.INDEX), steps, self.now.settled_ms)
+        self.now = replace(self.now, taken_back=names)
+        return names
 
     def add_up(self, steps: DataFrame, gaps: Sequence[Gap]) -> tuple[DataFrame, DataFrame]:
         """Writes the tables of the state, and completes `now`. Returns the counts of open messages, and the losses."""
@@ -109,13 +124,17 @@ class _Batch:
         messages = materialize(state.mark_closed(messages, settled_ms), f"{self.stage}/messages")
         self._note_doubts(steps, messages, gaps)
         self.here.write("queues", state.retain_queue_steps(steps, until_ms))
-        self.here.write("open", steps.drop("is_new").join(messages.where("NOT is_closed"), "address", "left_semi"))
+        parked = self._read_parked()
+        still_open = self._park(steps, messages, parked)
+        self.here.write("open", steps.drop("is_new").join(still_open, "address", "left_semi"))
 
         again = deliveries.select_redeliveries(messages, skew_ms, "is_closed")
         found = loss.find_losses(messages, gaps, skew_ms, self.now)
         wrong = deliveries.find_wrong_deliveries(again, skew_ms, "is_closed")
-        findings = materialize(union_all(found, wrong, self._check_fifo(messages)), f"{self.stage}/findings")
-        self._note_violations(findings, messages, gaps)
+        of_fifo = self._check_fifo(messages, parked, still_open)
+        findings = materialize(union_all(found, wrong, of_fifo), f"{self.stage}/findings")
+        with_parked = union_all(messages, backlog.select_first(parked))
+        self._note_violations(findings, with_parked, gaps)
         is_excused = f"answered_ms IS NOT NULL AND NOT is_stored AND (doubtful_ms IS NOT NULL OR {self._is_older()})"
         late = f"count_if(is_closed AND NOT is_known AND (is_heard OR {is_excused})) AS late"
         own = union_all(
@@ -123,14 +142,35 @@ class _Batch:
             count_redeliveries(again, by),
             count_findings(findings, by),
             queues.selectExpr(*QUEUE, *CALL_COUNTS, "true AS is_closed"),
+            parked.selectExpr(*LABELS, "waiting", "waiting AS acknowledged", "false AS is_closed"),
         )
         known = state.retain_largest(self.before.read("totals", state.TOTALS))
-        counts = union_all(state.with_shares(state.round_latencies(own)), self._count_order(messages, known))
+        counts = union_all(state.with_shares(state.round_latencies(own)), self._count_order(with_parked, known))
         counts = materialize(counts, f"{self.stage}/counts")
         self.here.write("totals", state.add_totals(known, counts.where("is_closed")))
         latencies = self.before.read("latencies", state.LATENCIES).join(known, "uid", "left_semi")
         self.here.write("latencies", state.add_latencies(latencies, counts.where("is_closed"), self.now.latest_ms))
         return counts.where("NOT is_closed"), loss.select_listed(findings)
+
+    def _read_parked(self) -> DataFrame:
+        """The index of the messages that this batch leaves in the backlog."""
+        if not self.then.has_backlog:
+            return local_frame(self.before.spark, [], backlog.INDEX)
+        return self.before.read("backlog", backlog.INDEX).where(~F.col("file").isin(self.now.taken_back))
+
+    def _park(self, steps: DataFrame, messages: DataFrame, index: DataFrame) -> DataFrame:
+        """Adds to the backlog if enough messages wait, and writes its index. Returns the other open messages."""
+        can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
+        waiting = messages.where(can_park)
+        if (count := waiting.count()) >= backlog.MESSAGES_A_FILE:
+            index = union_all(index, backlog.park(steps, waiting, count, self.backlog, self.number))
+            still_open = still_open.where(f"NOT ({can_park})")
+        elif not self.then.has_backlog or index.isEmpty():
+            self.now = replace(self.now, has_backlog=False)
+            return still_open
+        self.here.write("backlog", index)
+        self.now = replace(self.now, has_backlog=True)
+        return still_open
 
     def _is_older(self) -> str:
         return f"{sent_at_ms()} < {self.now.began_ms}"
@@ -165,20 +205,27 @@ class _Batch:
         counts = Counter({row.kind: row.amount for row in aggregate(certain, ["kind"], "sum(amount) amount").collect()})
         self.now = replace(self.now, violations=dict(counts + Counter(self.now.violations)))
 
-    def _check_fifo(self, messages: DataFrame) -> DataFrame:
+    def _check_fifo(self, messages: DataFrame, parked: DataFrame, still_open: DataFrame) -> DataFrame:
         """A message that is gone without a step on the timeline, since it has none or a late one, is not carried over:
-        every later delivery of its group would seem to overtake it."""
+        every later delivery of its group would seem to overtake it. Nor is a parked one, which the backlog tells."""
         skew_ms, settled_ms = self.delays.skew_ms, self.now.settled_ms
         unended = messages.where(f"is_fifo AND (fate = '' OR ended_ms > {self.then.settled_ms})")
         carried = self.before.read("carried", fifo.CARRIED)
         kept = union_all(
             carried.where("sequence = 0"), carried.where("sequence != 0").join(unended, "address", "left_semi")
         )
+        if self.then.has_backlog:
+            kept = union_all(kept, backlog.select_unfinished(parked))
+        if self.now.taken_back:
+            taken = backlog.read_files(self.before.spark, self.backlog, self.now.taken_back)
+            kept = union_all(kept, backlog.select_unfinished(unended.join(taken, "address", "left_semi")))
         line = union_all(
             fifo.build_timeline(messages, skew_ms, self.then.settled_ms), kept.selectExpr("*", "false AS is_new")
         )
         checked = materialize(fifo.check_timeline(line, 2 * skew_ms, settled_ms), f"{self.stage}/fifo")
         gone = messages.where(f"is_passed OR fate IN ('purged', 'queue deleted') AND ended_ms <= {settled_ms}")
+        if self.now.has_backlog:
+            gone = union_all(gone, parked, messages.where("NOT is_closed").join(still_open, "address", "left_anti"))
         self.here.write(
             "carried", checked.where("kind IS NULL").select(carried.columns).join(gone, "address", "left_anti")
         )

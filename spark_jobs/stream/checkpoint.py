@@ -47,6 +47,10 @@ class StateMetadata:
     """The gaps of files that gave no line."""
     violations: dict[str, int] = field(default_factory=dict)
     """By kind: the wrong deliveries that no gap and no clock could explain when they were settled."""
+    has_backlog: bool = False
+    """Whether the state has an index of parked messages (`spark_jobs.stream.backlog`)."""
+    taken_back: list[str] = field(default_factory=list)
+    """The files of the backlog that only earlier states need."""
 
     def with_skew(self, seen_ms: int, allowed_ms: int) -> StateMetadata:
         """Records a clock difference of this size."""

@@ -12,6 +12,7 @@ import shutil
 import sys
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 from cqs.journal.options import JournalOptions
 from cqs.testing.journal import JournalHere
@@ -72,7 +73,8 @@ def main(name: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         directory = Path(temporary)
         _write_journals(directory)
-        run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
+        with patch("spark_jobs.stream.backlog.MESSAGES_A_FILE", 5):  # so that the sample has a backlog
+            run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
         shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
         _replace_path(target / "output", temporary, _PLACEHOLDER)
         shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
