@@ -26,6 +26,8 @@ from spark_jobs.checks.loss import NEVER_MS
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity, condense
 from spark_jobs.stream.checkpoint import StateMetadata
 
+REMEMBERED_MS = 30 * 86_400_000
+"""How long an incarnation that ended without a gap is known. A file of it that comes again later has late lines."""
 AHEAD_MS_MAX = 60_000
 """How far a server's clock may be ahead of the audit's, besides the skew that is allowed for."""
 
@@ -69,7 +71,7 @@ def advance(
     new = _clamp_runs(then.files, new, clock_ms, limit_ms)
     files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in (*then.files, *new)]
     files = [file if file.node or file.last_ms else replace(file, last_ms=noticed_ms) for file in files]
-    now = replace(then, files=condense(files), latest_ms=latest_ms)
+    now = replace(then, files=condense(files, then.settled_ms - REMEMBERED_MS), latest_ms=latest_ms)
     now = _move_mark(now, delays, may_wait=bool(then.files))
     now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed_ms, delays.delay_ms))
     return now.with_skew(max((file.last_ms for file in new), default=0) - clock_ms, limit_ms - clock_ms)

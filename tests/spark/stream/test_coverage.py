@@ -152,3 +152,11 @@ def test_run_that_is_dated_in_the_future_ended_when_it_was_first_reported():
         stream.read(turn, server.write(turn, runs=ahead))
 
     assert ([gap.node for gap in stream.gaps], stream.doubted_ms) == (["b"], time_of(1))
+
+
+def test_servers_that_ended_long_ago_are_forgotten_but_not_their_gaps():
+    stream, turns_a_day = Stream(), 86_400_000 // FILE_MS
+    for day in range(1, 100):
+        stream.read(day * turns_a_day, Server(f"day-{day}").write(day * turns_a_day, is_last=day != 2))
+
+    assert (len(stream.now.files), [gap.node for gap in stream.gaps]) == (33, ["day-2"])
