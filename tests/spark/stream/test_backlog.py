@@ -10,7 +10,7 @@ def test_parked_messages_are_counted_consumed_purged_lost_and_overtaken(spark, t
     monkeypatch.setattr("spark_jobs.stream.backlog.MESSAGES_A_FILE", 10)
     servers = Servers(spark, tmp_path)
     queues = deep, purged, lossy, fifo = [servers.queue(name) for name in ("deep", "purged", "lossy", "payments.fifo")]
-    waiting, _, lost, ordered = (servers.send(queue, 50, "g") for queue in queues)
+    waiting, _, lost, ordered = ([servers.send(queue, 1, "g")[0] for _ in range(50)] for queue in queues)
 
     def list_files():
         return set((tmp_path / "out" / "backlog").glob("*/*.parquet"))
