@@ -159,4 +159,5 @@ def test_servers_that_ended_long_ago_are_forgotten_but_not_their_gaps():
     for day in range(1, 100):
         stream.read(day * turns_a_day, Server(f"day-{day}").write(day * turns_a_day, is_last=day != 2))
 
-    assert (len(stream.now.files), [gap.node for gap in stream.gaps]) == (33, ["day-2"])
+    assert {file.node for file in stream.now.files} == {f"day-{day}" for day in (1, 2, *range(68, 100))}
+    assert [gap.node for gap in stream.gaps] == ["day-2"]
