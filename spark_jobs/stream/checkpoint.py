@@ -43,6 +43,8 @@ class StateMetadata:
     """The latest time at which clocks differed by more than was allowed for."""
     waiting_since_ms: int = 0
     """Since when the mark has waited for overdue files; 0 = it does not."""
+    named_ms: dict[str, int] = field(default_factory=dict)
+    """By the id of each run without an end: `latest_ms` when a journal last named it."""
     unread: list[Gap] = field(default_factory=list)
     """The gaps of files that gave no line."""
     violations: dict[str, int] = field(default_factory=dict)

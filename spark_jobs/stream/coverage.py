@@ -8,6 +8,7 @@ A gap can hide the end of a message that was last seen before the gap ended, and
 So every gap gets an end, except that of a server which is on record as running:
 
     a server whose run is recorded     when the record says that it ended
+    one that the record has lost       when no journal has named it for UNNAMED_MS_MAX, as after a restore
     another that falls silent          a delay after its last line
     a file that shows no time          a delay after the stream noticed it
 """
@@ -30,6 +31,8 @@ REMEMBERED_MS = 30 * 86_400_000
 """How long an incarnation that ended without a gap is known. A file of it that comes again later has late lines."""
 AHEAD_MS_MAX = 60_000
 """How far a server's clock may be ahead of the audit's, besides the skew that is allowed for."""
+UNNAMED_MS_MAX = 1_500_000
+"""In this time every journal names each running server twice (`cqs.node.runs.REPEAT_S`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +75,7 @@ def advance(
     files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in (*then.files, *new)]
     files = [file if file.node or file.last_ms else replace(file, last_ms=noticed_ms) for file in files]
     now = replace(then, files=condense(files, then.settled_ms - REMEMBERED_MS), latest_ms=latest_ms)
+    now = replace(now, named_ms=_note_named_runs(now, new))
     now = _move_mark(now, delays, may_wait=bool(then.files))
     now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed_ms, delays.delay_ms))
     return now.with_skew(max((file.last_ms for file in new), default=0) - clock_ms, limit_ms - clock_ms)
@@ -103,6 +107,13 @@ def _clamp_runs(
         return entries.get((run.id, run.noted_ms), msgspec.structs.replace(run, **ahead)) if ahead else run
 
     return [replace(file, runs=encode_runs(map(clamp, decode_runs(file.runs)))) for file in new]
+
+
+def _note_named_runs(now: StateMetadata, new: Sequence[FileSummary]) -> dict[str, int]:
+    named = {file.run for file in new} | {run.id for file in new for run in decode_runs(file.runs)}
+    ended = {run.id for file in now.files for run in decode_runs(file.runs) if run.ended_ms}
+    times = now.named_ms | dict.fromkeys(named, now.latest_ms)
+    return {run: time_ms for run, time_ms in times.items() if run and run not in ended}
 
 
 def _move_mark(now: StateMetadata, delays: Delays, *, may_wait: bool) -> StateMetadata:
@@ -152,11 +163,14 @@ def list_gaps(now: StateMetadata, delay_ms: int) -> list[Gap]:
     """All gaps. What a running server has not delivered is one once it has been silent for the whole delay."""
     certain = set(check_integrity(now.files, is_running=True).gaps)
     due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
-    recorded = {(file.node, file.incarnation) for file in now.files if file.run}
+    recorded = {(file.node, file.incarnation): file.run for file in now.files if file.run}
 
     def find_end(gap: Gap) -> int | None:
         writer = gap.node, gap.incarnation
-        return last_ms[writer] + delay_ms if writer in last_ms and writer not in recorded else None
+        if writer in last_ms and writer not in recorded:
+            return last_ms[writer] + delay_ms
+        until_ms = now.named_ms.get(recorded.get(writer, gap.incarnation), NEVER_MS) + UNNAMED_MS_MAX
+        return until_ms if until_ms <= now.mark_ms else None
 
     gaps = [gap for gap in check_integrity(now.files).gaps if gap in certain or (gap.from_ms or 0) <= due_ms]
     return [*(replace(gap, until_ms=gap.until_ms or find_end(gap)) for gap in gaps), *now.unread]

@@ -161,3 +161,16 @@ def test_servers_that_ended_long_ago_are_forgotten_but_not_their_gaps():
 
     assert {file.node for file in stream.now.files} == {f"day-{day}" for day in (1, 2, *range(68, 100))}
     assert [gap.node for gap in stream.gaps] == ["day-2"]
+
+
+@pytest.mark.parametrize("has_journal", [True, False])
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_run_that_a_restored_store_does_not_know_has_an_end(is_restored, has_journal):
+    stream, (silent, other) = Stream(), (Server(name, is_recorded=True) for name in "ab")
+    a, b = (Run(id=name, node=name, began_ms=time_of(0)) for name in "ab")
+    stream.read(1, other.write(1, runs=encode_runs([a, b])), *[silent.write(1)] * has_journal)
+    for turn in range(2, 100):
+        stream.read(turn, other.write(turn, runs="" if turn % 20 else encode_runs([b] if is_restored else [a, b])))
+
+    assert [gap.node for gap in stream.gaps] == ["a"]
+    assert (stream.doubted_ms < stream.now.settled_ms) == is_restored
