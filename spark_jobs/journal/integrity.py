@@ -195,6 +195,12 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
     )
 
 
+def find_run_ids(files: Sequence[FileSummary]) -> dict[Place, str]:
+    """The id of each incarnation's run, where its own files or the record tell it."""
+    matched = {place: run.id for place, run in _match(files, _collect_runs(files)).items()}
+    return matched | {(file.node, file.incarnation): file.run for file in files if file.run}
+
+
 def _collect_runs(files: Iterable[FileSummary]) -> dict[str, Run]:
     return keep_latest(run for text in {file.runs for file in files} for run in decode_runs(text))
 

@@ -24,7 +24,7 @@ import msgspec
 
 from cqs.runs import Run, decode_runs, encode_runs
 from spark_jobs.checks.loss import NEVER_MS
-from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity, condense
+from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity, condense, find_run_ids
 from spark_jobs.stream.checkpoint import StateMetadata
 
 REMEMBERED_MS = 30 * 86_400_000
@@ -163,7 +163,7 @@ def list_gaps(now: StateMetadata, delay_ms: int) -> list[Gap]:
     """All gaps. What a running server has not delivered is one once it has been silent for the whole delay."""
     certain = set(check_integrity(now.files, is_running=True).gaps)
     due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
-    recorded = {(file.node, file.incarnation): file.run for file in now.files if file.run}
+    recorded = find_run_ids(now.files)
 
     def find_end(gap: Gap) -> int | None:
         writer = gap.node, gap.incarnation

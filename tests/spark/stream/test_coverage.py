@@ -174,3 +174,13 @@ def test_run_that_a_restored_store_does_not_know_has_an_end(is_restored, has_jou
 
     assert [gap.node for gap in stream.gaps] == ["a"]
     assert (stream.doubted_ms < stream.now.settled_ms) == is_restored
+
+
+def test_silent_server_of_an_older_version_is_doubted_while_it_is_on_record_as_running():
+    stream, new = Stream(), Server("new", is_recorded=True)
+    runs = encode_runs([Run(id="old 1", node="old:9324", began_ms=time_of(0), is_observed=True)])
+    stream.read(1, Server("old").write(1), new.write(1, runs=runs))
+    for turn in range(2, 20):
+        stream.read(turn, new.write(turn))
+
+    assert [(gap.node, gap.until_ms) for gap in stream.gaps] == [("old", None)]
