@@ -92,8 +92,8 @@ def rewind(then: StateMetadata, delays: Delays, clock_ms: int) -> StateMetadata:
 
 def _clamp(file: FileSummary, clock_ms: int) -> FileSummary:
     """A file from the future was written by now, but does not show until when its server's journal is complete."""
-    times = ("first_ms", "last_ms", "begun_ms")
-    return replace(file, told_ms=0, **{name: min(getattr(file, name), clock_ms) for name in times})
+    first_ms, last_ms, begun_ms = (min(one, clock_ms) for one in (file.first_ms, file.last_ms, file.begun_ms))
+    return replace(file, told_ms=0, first_ms=first_ms, last_ms=last_ms, begun_ms=begun_ms)
 
 
 def _clamp_runs(
