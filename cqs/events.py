@@ -151,7 +151,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """The ARN of a subscribed queue that did not take the copy, and why. A webhook's URL is always given."""
     oldest_ms: int = 0
     """alive: a message that was reported in this queue before this time, and whose address is older than it too, is no
-    longer in the store. It is the time in the lowest address of all shards, or that of the read if that is earlier."""
+    longer in the store. It is the time in the lowest address of all shards, or that of the read if that is earlier.
+    In a line without a queue, it holds for all queues."""
     runs: str = ""
     """alive: what this server has learned of the runs of all servers (`cqs.runs`)."""
 
