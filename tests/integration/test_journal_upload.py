@@ -4,7 +4,6 @@ import gzip
 import os
 import re
 import signal
-import sys
 from pathlib import Path
 
 import pytest
@@ -79,7 +78,6 @@ def test_an_outage_is_reported_and_what_it_drops_leaves_a_gap(settings, archive,
 
 
 @pytest.mark.extended
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_killed_uploader_is_replaced_and_a_killed_server_s_file_arrives(settings, archive, tmp_path):
     archive.mkdir()
     with serving(**settings) as server:

@@ -24,6 +24,7 @@ IN_TASKS = {
     "service/moves/runner.py",
     "service/webhooks/assignment.py",
     "service/webhooks/sender.py",
+    "node/runs.py",
     "node/statistics.py",
     "store/postgres/password.py",
     "trigger/poller.py",
