@@ -13,8 +13,8 @@ queue is one with more tombstones than that. There each range is read again only
     ░░░░░░▒▒░░░░░░░░░░░░░░▒▒░░░░░█░░░░░▒▒░░░░░░░░▒▒░░░░▒▒░░▒▒▒▒▒    ░ not read   █ found by the last scan
        each day        192 min       24 min    3 min  90 s  new
 
-A message is then found at the next of these ages. The progress in a busy queue is stored, so that the next leader goes
-on from there.
+A message is then found at the next of these ages, or shortly before its retention ends. The progress in a busy queue is
+stored, so that the next leader goes on from there.
 """
 
 from __future__ import annotations
@@ -148,7 +148,8 @@ def merge_ranges(ranges: Iterable[Range], end_at: int) -> list[Range]:
 
 def _list_aged(queue: Queue, last_ms: int, now_ms: int) -> list[Range]:
     """What has reached one of the ages between the two times, or has come near the end of its retention."""
-    ages_ms = (*AGES_MS, queue.settings.retention_ms * 3 // 4)
+    retention_ms = queue.settings.retention_ms
+    ages_ms = (*AGES_MS, retention_ms - min(retention_ms // 4, FULL_MINUTES * MINUTE_MS // 2))
     return [(_find_aged_at(last_ms, age_ms), _find_aged_at(now_ms, age_ms)) for age_ms in ages_ms]
 
 

@@ -147,7 +147,9 @@ class TestAge(OnCassandra):
         assert await sweep(leader, queue) == [message.address]
         assert sum(traffic.passed) < len(traffic.deleted) / 2
 
-    @pytest.mark.parametrize(("late_minutes", "found_minutes"), [(2, 4), (20, 30), (180, 202), (1_500, 2_890)])
+    @pytest.mark.parametrize(
+        ("late_minutes", "found_minutes"), [(2, 4), (20, 30), (180, 202), (1_500, 2_890), (5_700, 5_740)]
+    )
     async def test_a_late_write_among_tombstones_is_found_while_leaders_change(
         self, store, queue, make, clock, home, traffic, late_minutes, found_minutes
     ) -> None:
