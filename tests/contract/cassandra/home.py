@@ -102,8 +102,10 @@ class OnCassandra:
         return ManualClock()
 
     @pytest.fixture
-    def make(self, clock: ManualClock) -> Maker:
-        return Maker(clock, random.getrandbits(62))
+    def make(self, clock: ManualClock, seed: int, request: pytest.FixtureRequest) -> Maker:
+        """The same in every run, since addresses decide which deletes are sampled."""
+        test = request.node.nodeid.partition("@")[0]
+        return Maker(clock, random.Random(f"{seed} {test}").getrandbits(62))
 
     @pytest.fixture
     def home(self, keyspace: Options, clock: ManualClock) -> CassandraHome:

@@ -10,6 +10,8 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.lease_cache import GRACE_MS
 from cqs.store.cassandra.leases import LEASE_KEPT_MS, MINUTE_MS, PRUNE_EVERY
+from cqs.store.cassandra.statements import READ_SAMPLES
+from cqs.store.cassandra.tombstones import PER_SAMPLE, choose_sample
 from cqs.store.interface import Lease
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
@@ -53,8 +55,12 @@ class TestLivingLeases(OnCassandra):
         await store.lease(queue, leases)
         rows, read = [], store.session.read
 
-        async def count(*arguments):
-            rows.extend(found := await read(*arguments))
+        async def count(statement, *arguments):
+            found = await read(statement, *arguments)
+            if statement is READ_SAMPLES:
+                assert len(found) <= len(choose_sample([one.address for one in messages], PER_SAMPLE * store.rows))
+            else:
+                rows.extend(found)
             return found
 
         with patch.object(store.session, "read", count):
