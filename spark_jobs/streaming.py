@@ -131,7 +131,7 @@ def _run_batch(
 
 def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.streaming") -> int:
     """Runs the command; returns its exit code."""
-    parser = argparse.ArgumentParser(prog=prog, description=__doc__.partition("\n")[0])
+    parser = argparse.ArgumentParser(prog=prog, description="Audit journals continuously, as their files arrive.")
     parser.add_argument(
         "folders", nargs="+", type=location, metavar="FOLDER", help="the journal_url, or the directories of all nodes"
     )

@@ -145,6 +145,7 @@ def _judged(count: dict[str, Any], over: dict[str, int], metadata: StateMetadata
         text = f"this holds until {until:%Y-%m-%d %H:%M:%S} UTC: later events of running servers are still to come"
         verdict = replace(verdict, reasons=(*verdict.reasons, text))
     unsettled = sum(count[name] - over[name] for name in slow)
+    in_gap = " or in a gap" if integrity.gaps else ""
     doubts = (
         (
             count["perhaps_ended"],
@@ -163,8 +164,8 @@ def _judged(count: dict[str, Any], over: dict[str, int], metadata: StateMetadata
         ),
         (
             late,
-            "message was logged too late, or nobody sent it: python -m spark_jobs tells which",
-            "messages were logged too late, or nobody sent them: python -m spark_jobs tells which",
+            f"message was logged too late{in_gap}, or nobody sent it: cqs audit batch tells which",
+            f"messages were logged too late{in_gap}, or nobody sent them: cqs audit batch tells which",
         ),
     )
     return with_doubts(verdict, [counted(number, one, many) for number, one, many in doubts if number])

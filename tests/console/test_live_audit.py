@@ -55,6 +55,7 @@ async def test_a_proof_ends_when_the_audit_falls_behind_or_stops(desk, tmp_path,
     desk.bench.clock.advance_ms(PROBE_INTERVAL_MS)
     page = await desk.get("/reports")
     assert "can't be reached" in page.words and "proven" not in page.words
+    assert "cqs audit stream" in page.words
 
 
 async def test_an_event_from_the_future_keeps_no_proof_fresh(desk, tmp_path):
