@@ -57,17 +57,26 @@ def download_wheels(folder):
     run(sys.executable, "-m", "pip", "download", *options, f"{ROOT}{extras}", *backend)
 
 
-@pytest.fixture
-def buildah(tmp_path):
-    """The command, with a storage of its own that holds the image `cqs`."""
+def build(buildah, wheels, *options):
+    common = "--isolation=chroot", "--pull=never", "--format=docker", f"--volume={wheels}:/wheels:ro"
+    run(*buildah, "build", *common, *options, "--file", DOCKERFILE, ROOT)
+
+
+@pytest.fixture(scope="module")
+def wheels(tmp_path_factory):
+    download_wheels(folder := tmp_path_factory.mktemp("wheels"))
+    return folder
+
+
+@pytest.fixture(scope="module")
+def buildah(tmp_path_factory):
+    """The command, with a storage of its own that holds the base."""
+    tmp_path = tmp_path_factory.mktemp("buildah")
     if os.geteuid() != 0 or subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True).returncode:
         absent("needs to create namespaces", "be root, outside an unprivileged container")
     words = "buildah", f"--root={tmp_path}/storage", f"--runroot={tmp_path}/run", "--storage-driver=vfs"
     try:
         make_base(words, tmp_path)
-        download_wheels(tmp_path / "wheels")
-        options = "--isolation=chroot", "--pull=never", "--format=docker", f"--volume={tmp_path}/wheels:/wheels:ro"
-        run(*words, "build", *options, "--file", DOCKERFILE, "--tag", "cqs", ROOT)
         yield words
     finally:
         run(*words, "rm", "--all")
@@ -99,7 +108,8 @@ def serving(inside, config):
         assert process.returncode == 0, output
 
 
-def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message(buildah):
+def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message(buildah, wheels):
+    build(buildah, wheels, "--tag=cqs")
     config = json.loads(run(*buildah, "inspect", "--type=image", "cqs"))["Docker"]["config"]
     container = run(*buildah, "from", "--pull=never", "cqs")
 
@@ -126,3 +136,20 @@ def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message
         assert "messages.db" in run(*inside, "ls", volume).split()
         with serving(inside, config):
             assert [one["Body"] for one in call("ReceiveMessage", QueueUrl=queue)["Messages"]] == ["two teas"]
+
+
+def test_the_audit_image_proves_a_run_as_its_user(buildah, wheels):
+    needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]["spark"]
+    # PySpark is published only as source.
+    run(sys.executable, "-m", "pip", "wheel", "--no-deps", f"--wheel-dir={wheels}", "pyspark")
+    options = "--only-binary=:all:", f"--python-version={DEBIAN_PYTHON}", f"--find-links={wheels}", f"--dest={wheels}"
+    run(sys.executable, "-m", "pip", "download", *options, *needed)
+    build(buildah, wheels, "--target=audit", "--tag=cqs-audit")
+    config = json.loads(run(*buildah, "inspect", "--type=image", "cqs-audit"))["Docker"]["config"]
+    container = run(*buildah, "from", "--pull=never", "cqs-audit")
+
+    with private_network() as network:
+        inside = *network, *buildah, "run", "--isolation=chroot", container, "--"
+
+        assert run(*inside, "id", "-u") == "999"
+        assert " proven " in run(*inside, *config["Entrypoint"], "audit", "replay", "--messages=20")
