@@ -39,6 +39,8 @@ from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
 
 SCAN_AT_ONCE = 8
+"""Pages of all scans together. More would take every read thread of Cassandra when many shards are filled. Heartbeats
+would then wait behind them until the node's lease ends, and with it all its fills."""
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
@@ -89,6 +91,7 @@ class Scanner:
 
     def __post_init__(self) -> None:
         self._heads: TTLCache[tuple[int, int, int], _Head] = TTLCache(HEADS_MAX, HEAD_KEPT_S, self.clock.monotonic_s)
+        self._reads = asyncio.Semaphore(SCAN_AT_ONCE)
 
     async def read_head(self, queue: Queue, row: int, limit: int, start: int) -> list[Stored]:
         """Without a cache every receive reads heads, and a message that stays holds its row's mark back. So messages
@@ -123,7 +126,7 @@ class Scanner:
         """Pages of at most SCAN_PAGE messages, none of them empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
-        async for page in _merge(await self._open_rows(queue, start, end), end):
+        async for page in _merge(await self._open_rows(queue, start, end), end, self._reads):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
@@ -135,7 +138,7 @@ class Scanner:
             if (merged := merge_ranges(ranges, end_at))
         ]
         found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
-        async for page in _merge(cursors, end):
+        async for page in _merge(cursors, end, self._reads):
             for one in page:  # Messages with few tombstones between them share a range.
                 row, at = ids.row_of(one.address), ids.key_of(one.address)
                 if at >= near[row] and found[row]:
@@ -272,10 +275,14 @@ class Scanner:
         return found
 
 
-async def _merge(cursors: list[_RowCursor], end: int) -> AsyncIterator[list[Stored]]:
+async def _merge(cursors: list[_RowCursor], end: int, reads: asyncio.Semaphore) -> AsyncIterator[list[Stored]]:
+    async def advance(cursor: _RowCursor) -> None:
+        async with reads:
+            await cursor.advance()
+
     merged: list[Stored] = []
     while behind := sorted((one for one in cursors if one.read_to < end), key=attrgetter("read_to")):
-        await asyncio.gather(*(one.advance() for one in behind[:SCAN_AT_ONCE] if len(one.unused) < ROW_PAGE_MAX))
+        await asyncio.gather(*(advance(one) for one in behind[:SCAN_AT_ONCE] if len(one.unused) < ROW_PAGE_MAX))
         certain = min(end, *(one.read_to for one in cursors))
         merged += sorted((stored for one in cursors for stored in one.pop_below(certain)), key=_ADDRESS)
         while len(merged) >= SCAN_PAGE:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from itertools import product
+from itertools import accumulate, product
 from typing import Any, cast
 from unittest.mock import patch
 
@@ -27,7 +28,7 @@ from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.range_read import RangeRead
-from cqs.store.cassandra.scan import Scanner
+from cqs.store.cassandra.scan import SCAN_AT_ONCE, Scanner
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.write_batcher import WriteBatcher
@@ -108,6 +109,24 @@ async def scanned(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool = F
 
 def addresses(messages: dict[int, list[int]]) -> list[int]:
     return sorted(join_address(row, at_of_ms(ms), 0) for row, times in messages.items() for ms in times)
+
+
+async def test_many_scans_together_read_no_more_pages_at_once_than_one():
+    clock = ManualClock()
+    messages = {row: [clock.now_ms() - row] for row in range(ROWS)}
+    cassandra, changes = Cassandra(messages), []
+    scan, read = scanner(cassandra, clock, is_deep=False), cassandra.read
+
+    async def read_slowly(statement, *rest):
+        changes.append(is_page := statement is cql.SCAN_MESSAGES)
+        await asyncio.sleep(0)
+        changes.append(-is_page)
+        return await read(statement, *rest)
+
+    with patch.object(cassandra, "read", read_slowly):
+        assert await asyncio.gather(*(scan() for _ in range(8))) == [addresses(messages)] * 8
+
+    assert max(accumulate(changes)) == SCAN_AT_ONCE
 
 
 @pytest.mark.parametrize("is_deep", [False, True])
