@@ -253,6 +253,22 @@ async def test_node_without_its_lease_does_not_trust_a_place_that_still_answers(
     assert await pop(a, queue) == ["n"]
 
 
+@both_kinds
+@pytest.mark.parametrize("is_renewed", [True, False])
+async def test_pop_waits_for_a_heartbeat_that_is_as_slow_as_its_delete(name, is_renewed, monkeypatch):
+    town = Town("x", "y")
+    a = await town.node("a")
+    queue = await a.create(name)
+    await town.beat()
+    await a.send(queue, "m")
+    finish = await start_pop(a, queue, town.store, "delete")
+    town.clock.advance_ms(4_500)
+    if is_renewed:
+        monkeypatch.setattr(a.engine.clock, "sleep", lambda _: town.beat())
+
+    assert await finish() == ["m"] * is_renewed
+
+
 async def test_node_that_failed_to_renew_its_lease_begins_no_pop():
     town, a, b, queue = await two_nodes()
     await a.send(queue, "m", "n")
