@@ -22,6 +22,7 @@ from importlib import import_module
 import msgspec
 
 from cqs.ids import pack, text_of
+from cqs.pool import TenantLimits
 
 VERSION = 2
 RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs.index"
@@ -30,6 +31,29 @@ UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
 STATED_MAX = 128
 """Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
+DEFINITION_REPEAT_MS = 300_000
+"""A queue that gets messages is described again after so long."""
+MESSAGE_ACTIONS = (
+    *("SendMessage", "SendMessageBatch", "Publish", "PublishBatch", "ReceiveMessage", "PopMessages"),
+    *("ChangeMessageVisibility", "ChangeMessageVisibilityBatch", "ChangeLeases", "DeleteMessage", "DeleteMessageBatch"),
+)
+
+
+class Definition(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The settings of the queue `account/name`, as far as they differ from the defaults."""
+
+    queue: str
+    attributes: dict[str, str] = {}
+    tags: dict[str, str] = {}
+    tenants: dict[str, TenantLimits] = {}
+
+
+class CallCounts(msgspec.Struct, frozen=True):
+    """A server's calls of one action since its last such record. `buckets`: how many took up to so many ms."""
+
+    action: str
+    failed: int
+    buckets: list[tuple[float, int]]
 
 
 class EventName(StrEnum):
@@ -103,9 +127,13 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     address: str = ""
     """The message's address as text, which is its message id unless the message was moved; globally unique."""
     message_id: str = ""
+    """alive: the first message of a SendMessageBatch of `batch_size`. published: the first of a PublishBatch."""
+    batch_size: int = 0
     md5: str = ""
     """MD5 of the body; "" if the server encrypts messages."""
     bytes: int = 0
+    attribute_bytes: int = 0
+    """Of the names, types and values of all attributes."""
     tenant: str = ""
     """MessageGroupId; in a pool that is the zone, whose tenant is the part before the first slash."""
     sequence: int = 0
@@ -155,6 +183,10 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     In a line without a queue, it holds for all queues."""
     runs: str = ""
     """alive: what this server has learned of the runs of all servers (`cqs.runs`)."""
+    definition: str = ""
+    """alive: a `Definition` as JSON."""
+    calls: str = ""
+    """alive: a list of `CallCounts` as JSON."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -41,6 +41,7 @@ from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LO
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.node.oldest import OldestRecorder
 from cqs.node.runs import RunRecorder
+from cqs.node.workload import WorkloadRecorder
 from cqs.runtime import (
     admin_socket,
     backends,
@@ -396,6 +397,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         )
         runs = RunRecorder(store, engine.cluster, journal, backends.describe_node(config)[0])
         await runs.begin()
+        if journal is not None:
+            journal.on_beat = WorkloadRecorder(engine, journal).record
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
             await reloader.start()

@@ -44,6 +44,7 @@ from cqs.errors import CqsError, SqsError
 from cqs.identity import Caller
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
+from cqs.service.engine import Engine
 from cqs.service.pools.rules import KEY
 from cqs.shapes.messages import ReceiveMessageResult
 from cqs.shapes.shape import Shape
@@ -260,7 +261,8 @@ class Pipeline:
         )
 
     async def _send(self, writes: Sequence[_Write]) -> list[_Output]:
-        return _to_send_outputs(writes, await send.send_all(self._engine, [write.part for write in writes]))
+        results = await send.send_all(self._engine, [write.part for write in writes])
+        return _to_send_outputs(self._engine, writes, results)
 
     async def _delete(self, writes: Sequence[_Write]) -> list[_Output]:
         return _to_delete_outputs(writes, await delete.delete_all(self._engine, [write.part for write in writes]))
@@ -371,13 +373,16 @@ def _split_off(group: _Group, call: _Call) -> _Group:
     return msgspec.structs.replace(group, calls=[call])
 
 
-def _to_send_outputs(writes: Sequence[_Write], results: Sequence[send.Sent | SqsError]) -> list[_Output]:
+def _to_send_outputs(
+    engine: Engine, writes: Sequence[_Write], results: Sequence[send.Sent | SqsError]
+) -> list[_Output]:
     sent, outputs = iter(results), list[_Output]()
     for write in writes:
         for call in write.group.calls:
             if write.group.is_batch:
                 entries = call.given.entries
-                outputs.append(batches.to_send_batch_result(entries, list(islice(sent, len(entries))), []))
+                own = batches.report_batch(engine, list(islice(sent, len(entries))))
+                outputs.append(batches.to_send_batch_result(entries, own, []))
             else:
                 one = next(sent)
                 outputs.append(one if isinstance(one, SqsError) else messages.to_send_result(call.given, one))

@@ -41,7 +41,7 @@ from cqs.journal.calls import (
     shortened,
     to_columns,
 )
-from cqs.message import Message
+from cqs.message import Attribute, Message
 from cqs.queue import Queue
 
 LINES_MAX = 1_000
@@ -50,7 +50,21 @@ _ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 _OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
 _ORDER = {"tenant": "", "sequence": 0}
 _RARE_OF_A_RECEIVE = _ORDER | {"is_pop": False}
-_RARE_OF_A_SEND = _ORDER | {"visible_ms": 0, "message_id": "", "attributes": None}
+_RARE_OF_A_SEND = _ORDER | {"visible_ms": 0, "message_id": "", "attributes": None, "attribute_bytes": 0}
+
+
+class Alive(NamedTuple):
+    """The fields of the event `alive`."""
+
+    oldest_ms: int = 0
+    run: str = ""
+    runs: str = ""
+    message_id: str = ""
+    batch_size: int = 0
+    definition: str = ""
+    calls: str = ""
+
+
 _NAMES = {
     EventName.DEDUPLICATED: ("address",),
     EventName.DOUBTFUL: ("address",),
@@ -58,9 +72,12 @@ _NAMES = {
     EventName.EXPIRED: ("address",),
     EventName.REVEALED: ("count",),
     EventName.RECEIVED_NOTHING: ("count", "received_ms"),
-    EventName.ALIVE: ("oldest_ms", "run", "runs"),
+    EventName.ALIVE: Alive._fields,
     EventName.HIDDEN: ("address", "receive_number", "received_ms", "hidden_until_ms"),
-    EventName.PUBLISHED: ("address", "topic", "publish_id", "outcome", "endpoint", "reason"),
+    EventName.PUBLISHED: (
+        *("address", "topic", "publish_id", "outcome", "endpoint", "reason"),
+        *("bytes", "attribute_bytes", "tenant", "message_id"),
+    ),
 }
 
 
@@ -115,7 +132,8 @@ class _Sends(EventBatch):
             if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id:
                 sequence = one.sequence if queue.settings.is_fifo else 0
                 stated = {each.name: each.value[:STATED_MAX] for each in one.attributes if each.name in _ATTRIBUTES}
-                self._rare[len(addresses)] = one.group or "", sequence, one.visible_ms, one.moved_id or "", stated
+                size = measure_attributes(one.attributes) if one.attributes else 0
+                self._rare[len(addresses)] = one.group or "", sequence, one.visible_ms, one.moved_id or "", stated, size
             body = one.body
             addresses.append(one.address)
             digests += one.md5 or _digest_of(body)
@@ -164,6 +182,11 @@ class _Receives(EventBatch):
         numbers = {name: self._numbers[at :: len(_OF_A_RECEIVE)] for at, name in enumerate(_OF_A_RECEIVE)}
         digests = b"" if self._event == EventName.GIVEN_BACK else self._digests
         return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_RARE_OF_A_RECEIVE)}
+
+
+def measure_attributes(attributes: Sequence[Attribute]) -> int:
+    """About their size; nothing is encoded for it."""
+    return sum([len(one.name) + len(one.data_type) + len(one.value) for one in attributes])
 
 
 def _digest_of(body: str) -> bytes:

@@ -7,16 +7,17 @@ a whole queue are always written. The event of a publish goes with its copy, or 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from zlib import crc32
 
+from msgspec.json import encode
 from msgspec.structs import replace
 
 from cqs import ids
 from cqs.cache.interface import Received
 from cqs.clock import Clock
-from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, EventName
-from cqs.journal.buffer import Buffer
+from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName
+from cqs.journal.buffer import Alive, Buffer, measure_attributes
 from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
@@ -45,6 +46,9 @@ class Journal:
         self._sample_every = rules.sample_every
         self.file_age_ms = rules.file_age_ms
         self._arrivals: dict[int, int] = {}
+        self._used: dict[int, Queue] = {}
+        self.on_beat: Callable[[list[Queue]], None] = lambda _: None
+        """Called before each sign of life and at the end, with the queues that have got messages since."""
         self._nothing: dict[int, tuple[Queue, int, int]] = {}
         """By uid: the queue, the number of empty receives, and the time of the last one."""
         self._nothing_since_ms = 0
@@ -77,6 +81,7 @@ class Journal:
 
     async def close(self) -> None:
         """Returns when everything reported is written, with a closing line. Idempotent; never raises."""
+        self._tell_workload()
         self.tell_nothing()
         await self.recorder.close()
 
@@ -148,31 +153,34 @@ class Journal:
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         arn, nowhere = topic.arn, replace(_NO_QUEUE, account=topic.account)
+        batch = published[0].message_id if len(published) > 1 else ""
         for one in published:
-            publish_id = one.message_id
+            publish_id, given = one.message_id, one.notification
+            size = len(given.message.encode(errors="replace"))
+            shape = size, measure_attributes(given.attributes), given.group or "", batch
             if not one.copies:
                 outcome = DUPLICATE if one.is_duplicate else UNMATCHED
-                self._add_published(nowhere, publish_id, (arn, publish_id, outcome, "", ""))
+                self._add_published(nowhere, publish_id, (arn, publish_id, outcome, "", "", *shape))
             for copy in one.copies:
-                self._add_copy(arn, nowhere, publish_id, copy)
+                self._add_copy(arn, nowhere, publish_id, copy, shape)
 
     def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
-        self._add_copy(topic.arn, replace(_NO_QUEUE, account=topic.account), publish_id, copy)
+        self._add_copy(topic.arn, replace(_NO_QUEUE, account=topic.account), publish_id, copy, (0, 0, "", ""))
 
-    def _add_copy(self, arn: str, nowhere: Queue, publish_id: str, copy: Copy) -> None:
+    def _add_copy(self, arn: str, nowhere: Queue, publish_id: str, copy: Copy, shape: tuple[object, ...]) -> None:
         is_plain = copy.outcome is CopyOutcome.DELIVERED and copy.subscription.is_queue
         endpoint = "" if is_plain else copy.subscription.endpoint
-        fields = arn, publish_id, copy.outcome.value, endpoint, copy.reason[:STATED_MAX]
+        fields = arn, publish_id, copy.outcome.value, endpoint, copy.reason[:STATED_MAX], *shape
         self._add_published(copy.queue or nowhere, copy.message_id or publish_id, fields)
 
-    def _add_published(self, queue: Queue, message_id: str, fields: tuple[str, ...]) -> None:
+    def _add_published(self, queue: Queue, message_id: str, fields: tuple[object, ...]) -> None:
         address = ids.parse(message_id) or 0
         if self._is_chosen(address):
             self._published.add(queue, [(address, *fields)], "")
 
     def oldest(self, queue: Queue, oldest_ms: int) -> None:
         """The store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
-        self.buffer.put(EventName.ALIVE, queue, [(oldest_ms, "", "")])
+        self.buffer.put(EventName.ALIVE, queue, [Alive(oldest_ms)])
 
     def oldest_of_all(self, oldest_ms: int) -> None:
         """The store holds no message of any queue from before that time."""
@@ -185,7 +193,22 @@ class Journal:
 
     def _put_alive(self, runs: str = "") -> None:
         self.tell_nothing()
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [(0, self.run, runs)])
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(0, self.run, runs)])
+
+    def tell_batch(self, first_id: str, size: int) -> None:
+        """So many messages came in one call. Their sends can't show that, since concurrent calls are joined."""
+        if self._sample_every == 1:
+            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size)])
+
+    def tell_definition(self, definition: Definition) -> None:
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(definition=encode(definition).decode())])
+
+    def tell_calls(self, counts: Sequence[CallCounts]) -> None:
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(calls=encode(counts).decode())])
+
+    def _tell_workload(self) -> None:
+        used, self._used = self._used, {}
+        self.on_beat(list(used.values()))
 
     def take_arrivals(self) -> dict[int, int]:
         """By the uid of each queue that may have got messages since the last call: an address that none is below."""
@@ -193,6 +216,7 @@ class Journal:
         return arrivals
 
     def _note_arrival(self, queue: Queue, address: int) -> None:
+        self._used[queue.uid] = queue
         if address < self._arrivals.get(queue.uid, ids.END):
             self._arrivals[queue.uid] = address
 
@@ -201,6 +225,7 @@ class Journal:
         now_ms = self._now_ms()
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
+            self._tell_workload()
             self._put_alive()
 
     def tell_nothing(self) -> None:

@@ -266,6 +266,7 @@ async def engine_of(
         accounts=accounts,
         sealer=sealer or Sealer(),
         tuning=tuning,
+        on_batch=journal.tell_batch if journal else None,
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from cqs import limits
@@ -97,6 +98,8 @@ class Engine:
     """Its listener receives events only if it is, or is part of, `listener`."""
     raw_store: Store | None = None
     """The store below `cqs.coherence.sealing`; None = that is `store`."""
+    on_batch: Callable[[str, int], None] | None = None
+    """Gets the id of the first message of each SendMessageBatch, and their number."""
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)

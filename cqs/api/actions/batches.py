@@ -12,6 +12,7 @@ from cqs.api.context import Context
 from cqs.errors import MissingParameter, SqsError
 from cqs.message import format_sequence
 from cqs.service import delete, send, visibility
+from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import Sent
 from cqs.shapes.batches import (
@@ -50,7 +51,14 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     answers = await send.send_batch(
         context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
     )
-    return to_send_batch_result(parsed, answers, failed)
+    return to_send_batch_result(parsed, report_batch(context.engine, answers), failed)
+
+
+def report_batch(engine: Engine, results: list[Sent | SqsError]) -> list[Sent | SqsError]:
+    """Tells the journal that these are the results of one call, and returns them."""
+    if engine.on_batch is not None and (sent := [one for one in results if isinstance(one, Sent)]):
+        engine.on_batch(sent[0].message_id, len(sent))
+    return results
 
 
 def to_send_batch_result(

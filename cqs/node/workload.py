@@ -1,0 +1,54 @@
+"""Adds to the journal what a replay needs besides the events: the settings of queues, and how long calls took."""
+
+from __future__ import annotations
+
+import msgspec
+from cachetools import TTLCache
+
+from cqs.events import DEFINITION_REPEAT_MS, MESSAGE_ACTIONS, CallCounts, Definition
+from cqs.journal.journal import Journal
+from cqs.metrics.declarations import REQUEST_SECONDS
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.queue_attributes import to_attributes
+
+_QUEUES_MAX = 100_000
+"""With more queues in use, some are described more often."""
+_BOUNDS_MS = [1_000 * bound for bound in (*REQUEST_SECONDS.bounds, REQUEST_SECONDS.bounds[-1])]
+
+
+class WorkloadRecorder:
+    """Belongs to one event loop."""
+
+    def __init__(self, engine: Engine, journal: Journal) -> None:
+        self._calls, self._journal = engine.metrics.calls, journal
+        self._versions: TTLCache[int, int] = TTLCache(
+            _QUEUES_MAX, DEFINITION_REPEAT_MS / 1_000, engine.clock.monotonic_s
+        )
+        self._counted: dict[str, list[int]] = {}
+
+    def record(self, queues: list[Queue]) -> None:
+        """`queues` have got messages since the last call."""
+        for queue in queues:
+            if self._versions.get(queue.uid) != queue.version:
+                self._versions[queue.uid] = queue.version
+                self._journal.tell_definition(_define(queue))
+        if counts := [one for action in MESSAGE_ACTIONS if (one := self._count_new_calls(action))]:
+            self._journal.tell_calls(counts)
+
+    def _count_new_calls(self, action: str) -> CallCounts | None:
+        if (stats := self._calls.by_action.get(action)) is None:
+            return None
+        totals = [sum(stats.failures.values()), *stats.duration.counts]
+        before, self._counted[action] = self._counted.get(action, [0] * len(totals)), totals
+        failed, *counts = (now - then for now, then in zip(totals, before, strict=True))
+        buckets = [(bound, count) for bound, count in zip(_BOUNDS_MS, counts, strict=True) if count]
+        return CallCounts(action, failed, buckets) if buckets else None
+
+
+def _define(queue: Queue) -> Definition:
+    """Without the policy, the key and the user's own tags, which may be confidential."""
+    settings = msgspec.structs.replace(queue.settings, policy="", kms_key_id="")
+    tags = {name: value for name, value in queue.tags.items() if name.startswith("cqs:")}
+    tenants = queue.pool.tenants if queue.pool else {}
+    return Definition(f"{queue.account}/{queue.name}", to_attributes(settings), tags, tenants)
