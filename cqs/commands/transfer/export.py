@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ import click
 
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
+from cqs.errors import CqsError
 from cqs.transfer.exporter import AmbiguousQueue, Exporter
 from cqs.util.private_file import replacing
 
@@ -26,9 +28,10 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
     """Write all queues and topics, or the named queues, and their messages as JSON lines, for `cqs import`.
 
     Nothing is received or changed. Every message that stays in its queue meanwhile is included, in any state, or the
-    command fails. FILE is replaced only by a complete export. The passwords of webhooks are written only to a regular
-    FILE, which only you can read.
+    command fails. FILE is replaced only if it is an export, and only by a complete one. The passwords of webhooks are
+    written only to a regular FILE, which only you can read.
     """
+    _check_replaceable(path)
     exporter = Exporter(session.client, session.warn, may_lack=allow_incomplete)
     try:
         plan = exporter.plan(queues, has_messages=not no_messages, has_passwords=_is_regular(path))
@@ -40,6 +43,14 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
         session.show_json(end.to_counts())
     else:
         click.echo(f"exported {end.describe()}", err=True)
+
+
+def _check_replaceable(name: str) -> None:
+    if name != "-" and os.path.isfile(name):
+        with open(name, "rb") as file:
+            head = file.readline(1_000)
+        if head and not re.search(rb'"Type": *"Export"', head):
+            raise CqsError(f"{name} exists, and is no export: move it away, or choose another name.")
 
 
 def _is_regular(name: str) -> bool:

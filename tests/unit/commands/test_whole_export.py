@@ -258,3 +258,12 @@ async def test_a_copy_without_its_subscription_fails_the_import_until_it_is_skip
 
     assert "has no subscription of http://hooks.invalid/" in await failure(other, "import", given=export)
     await other.text("import", "--skip", "1", given=export)
+
+
+async def test_only_an_export_is_replaced(shell, tmp_path):
+    (tmp_path / "messages.db").write_text("mine")
+
+    assert "is no export" in await failure(shell, "export", "--file", str(tmp_path / "messages.db"))
+    assert (tmp_path / "messages.db").read_text() == "mine"
+    for _ in range(2):
+        assert await shell.json("export", "--file", str(tmp_path / "all.jsonl")) == {"Queues": 2, "Messages": 0}
