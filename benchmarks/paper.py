@@ -4,16 +4,12 @@ processing per message, and targets of 10 … 1,000 messages per queue and secon
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from statistics import median
 
 from benchmarks.results import Calls, Run, Sample
+from spark_jobs.workload import CQS_PAPER, PaperRow, cqs_row
 
-QUEUES, CONNECTIONS, NODES = 10, 20, 2
-PAUSE_MS = 7
-"""The pause of a receiver after an empty response. The paper's receivers made about 100 calls per second each when
-nearly all were empty, at 2 ms per response. Without a pause ours would poll as fast as they can, which would take both
-cores."""
+NODES = 2
 _HEAD = (
     "goal a queue", "sent/s (paper)", "range", "empty receives % (paper)", "calls/s a node (paper)",
     "p50 ms of send, receive, delete (paper: all)", "p95 ms (paper: all)", "cores busy of 2: API, others, load",
@@ -21,30 +17,7 @@ _HEAD = (
 )  # fmt: skip
 SYNCS = ("batch", "periodic")
 """Values of Cassandra's commitlog_sync. The paper does not say which it used."""
-
-
-@dataclass(frozen=True, slots=True)
-class Theirs:
-    """A row of the paper's table (two API servers, eight Cassandra nodes, all virtual machines)."""
-
-    sent_per_s: int
-    empty_percent: int
-    ops_per_node: int
-    median_ms: int
-    p95_ms: int
-
-
-PAPER = {
-    10: Theirs(97, 95, 1156, 2, 8),
-    50: Theirs(420, 77, 1324, 2, 22),
-    75: Theirs(528, 65, 1299, 3, 35),
-    90: None,
-    100: Theirs(559, 55, 1170, 4, 50),
-    125: None,
-    250: Theirs(706, 29, 1195, 12, 160),
-    500: Theirs(775, 16, 1233, 13, 150),
-    1000: Theirs(718, 11, 1127, 14, 150),
-}
+PAPER = {goal: CQS_PAPER.get(goal) for goal in sorted([*CQS_PAPER, 90, 125])}
 """The paper's rows by target. Two more targets, where this machine saturates, are only ours."""
 
 
@@ -63,8 +36,10 @@ def scenario_of(goal: int, sync: str = "batch") -> str:
 
 def flags_of(goal: int, seconds: float) -> list[str]:
     """Returns the flags of the load generator."""
-    flags = ["-mode=rate", f"-queues={QUEUES}", f"-clients={CONNECTIONS}", f"-receivers={CONNECTIONS}", "-sign"]
-    flags += [f"-rate={goal * QUEUES}", "-processing=45ms", f"-pause={PAUSE_MS}ms", "-size=1024"]
+    load = cqs_row(goal)
+    flags = ["-mode=rate", f"-queues={load.queues}", f"-rate={goal * load.queues}", f"-size={load.bytes}", "-sign"]
+    flags += [f"-clients={load.senders * load.queues}", f"-receivers={load.receivers * load.queues}"]
+    flags += [f"-processing={load.process_ms}ms", f"-pause={load.pause_ms}ms"]
     return [*flags, "-warmup=2s", f"-duration={seconds}s", "-drain=60s"]
 
 
@@ -81,7 +56,7 @@ def paper_table(runs: Sequence[Run], sync: str = "batch") -> list[str]:
     return []
 
 
-def _row(goal: int, theirs: Theirs | None, samples: Sequence[Sample]) -> str:
+def _row(goal: int, theirs: PaperRow | None, samples: Sequence[Sample]) -> str:
     def middle(value: Callable[[Sample], float]) -> float:
         return median(map(value, samples))
 
@@ -90,7 +65,7 @@ def _row(goal: int, theirs: Theirs | None, samples: Sequence[Sample]) -> str:
         told = [[value(one.load.calls[kind]) for one in samples if kind in one.load.calls] for kind in kinds]
         return ", ".join(f"{median(values):.{places}f}" for values in told if values)
 
-    def beside(mine: str, figure: Callable[[Theirs], int]) -> str:
+    def beside(mine: str, figure: Callable[[PaperRow], int]) -> str:
         return mine if theirs is None else f"{mine} ({figure(theirs):,})"
 
     sent = [one.load.calls["send"].messages_per_s for one in samples]

@@ -55,7 +55,8 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     """The audit, and the path of its report."""
     check_journal_dirs(options.folders)
     is_remote = needs_spark(options.output, options.compare)
-    before = None if is_remote else prepare_output(options.output, options.compare)
+    prepare = partial(prepare_output, options.output, options.compare, [*options.folders, options.data_dir])
+    before = None if is_remote else prepare()
     asked = WindowOptions.of(options)
     check_store(options, is_running=asked is not None)
     read_from_s = asked.window(now_ms(), None).reach.files_from_ms / 1_000 if asked else 0.0
@@ -64,7 +65,7 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark):
-            before = prepare_output(options.output, options.compare) if is_remote else before
+            before = prepare() if is_remote else before
             prepare_workers(spark, options.folders, options.output)
             found = run_audit(spark, options)
             return found, write_report(found, options.output, title=options.title, command=command, before=before)

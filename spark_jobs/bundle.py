@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import shlex
 import sys
+import zipfile
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -21,6 +22,8 @@ def main(given: Sequence[str], prog: str) -> int:
     folder = parser.parse_args(given).folder
     archive, launcher, needs = folder / "cqs_audit.zip", folder / "cqs_audit.py", folder / "requirements.txt"
     try:
+        if foreign := _find_foreign(archive, launcher, needs):
+            return report_failure(f"{foreign} exists, and is not part of a bundle: name another folder.")
         folder.mkdir(parents=True, exist_ok=True)
         write_archive(archive)
         launcher.write_text(_LAUNCHER)
@@ -34,3 +37,13 @@ def main(given: Sequence[str], prog: str) -> int:
     )
     sys.stdout.write(shlex.join(["spark-submit", "--py-files", str(archive), str(launcher)]) + "\n")
     return 0
+
+
+def _find_foreign(archive: Path, launcher: Path, needs: Path) -> Path | None:
+    """One of the files, if it exists and no version of this command wrote it."""
+    if launcher.exists() and launcher.read_text(errors="replace") != _LAUNCHER:
+        return launcher
+    if archive.exists() and not (launcher.exists() and zipfile.is_zipfile(archive)):
+        return archive
+    listed = set(needs.read_text(errors="replace").split()) if needs.exists() else set()
+    return needs if listed and not (launcher.exists() and listed <= {*NEEDED, *NEEDED_BY_REPLAY}) else None

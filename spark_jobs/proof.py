@@ -8,7 +8,8 @@
         [--cassandra HOST:PORT --redis URL --nodes 2]          nodes of a cluster instead of one server on SQLite
         [--endpoint URL [--journal FOLDER]]                    any SQS server that is running
 
-The last line is the verdict; exit code 0 proven, 1 violated, 3 unproven, 2 failed to run, 130 or 143 interrupted.
+The last line is the verdict; exit code 0 proven, 1 violated, 3 unproven, 4 a limit was broken, 2 failed to run,
+130 or 143 interrupted.
 """
 
 from __future__ import annotations
@@ -20,17 +21,19 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 
+from cqs.util.plural import counted
 from spark_jobs.audit import OUTPUT_TABLES, Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_figures, format_verdict_line
 from spark_jobs.clients.audit import audit_clients
 from spark_jobs.clients.differences import can_compare, compare_views
+from spark_jobs.clients.performance import judge_pace, measure_run
 from spark_jobs.common import files
 from spark_jobs.common.arguments import (
     check_journal_dirs,
@@ -49,22 +52,41 @@ from spark_jobs.common.arguments import (
 )
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
-from spark_jobs.common.session import DRIVER_MEMORY, SMALL, interruptible, is_submitted, start_session, stop_session
+from spark_jobs.common.ownership import OF_REPLAY, check_inputs_outside
+from spark_jobs.common.session import (
+    DRIVER_MEMORY,
+    SMALL,
+    interruptible,
+    is_submitted,
+    settings_for,
+    start_session,
+    stop_session,
+)
+from spark_jobs.common.staging import coalesce_if_small
 from spark_jobs.common.workers import NEEDED, NEEDED_BY_REPLAY, prepare_workers
-from spark_jobs.journal.reader import read_journal
+from spark_jobs.journal.archive import INCOMING, is_archive
+from spark_jobs.replay import limits
+from spark_jobs.replay.caller import Replay
 from spark_jobs.replay.client_checks import check_total_queue, count_faults_by_span, describe_faults, measure_load
-from spark_jobs.replay.driver import replay
-from spark_jobs.replay.endpoint import check_endpoint, remove_queues
+from spark_jobs.replay.connection import read_access
+from spark_jobs.replay.driver import read_observations, replay
+from spark_jobs.replay.endpoint import check_endpoint, remove_queues, remove_topics
 from spark_jobs.replay.lossy_client import CallRejected, OutcomeUnknown
-from spark_jobs.replay.recorded import describe_replay, extract_sends, replay_recorded
-from spark_jobs.replay.servers import Target, run_nodes, run_server
+from spark_jobs.replay.names import list_names, rename
+from spark_jobs.replay.recorded import replay_recorded
+from spark_jobs.replay.recording import Recording, Selection, read_recording, read_source
+from spark_jobs.replay.resources import NO_TOPICS
+from spark_jobs.replay.servers import DATA, Target, check_data, run_nodes, run_server
+from spark_jobs.report import paper_table
 from spark_jobs.report.page import prepare_output, write_report
-from spark_jobs.stores.live import WindowOptions, check_clock_not_ahead, now_ms, snapshot_store
+from spark_jobs.report.performance import Answer
+from spark_jobs.stores.live import WindowOptions, check_clock_not_ahead, now_ms, parse_time, snapshot_store
 from spark_jobs.stores.options import add_store_arguments, check_store, read_store, store_settings, to_keyspace
 from spark_jobs.views import Load, Views
-from spark_jobs.workload import Workload, named
+from spark_jobs.workload import CQS_GOALS, CQS_TABLE, Workload, cqs_row, named
 
 _PROG = "python -m spark_jobs.proof"
+MESSAGES = 2_000
 SPAN_MS = 1_000
 SMALL_MAX = 200_000
 """Runs with fewer messages end before Spark's compilers pay off."""
@@ -85,6 +107,20 @@ class Run:
     uncut: int
     """How many messages the workload had before --messages cut it; 0 = it was not cut."""
     began_ms: int
+    notes: list[str] = field(default_factory=list)
+    """What the target can't do of a workload."""
+
+    @property
+    def is_table(self) -> bool:
+        """All rows of the CQS paper are played; `workload` is the last."""
+        return bool(self.options.workload == CQS_TABLE)
+
+    @property
+    def part(self) -> Selection:
+        """Of the recorded journal."""
+        since, until, whole = self.options.since, self.options.until, Selection()
+        until_ms = until(self.began_ms) if until else whole.until_ms
+        return Selection(since(self.began_ms) if since else 0, until_ms, tuple(self.options.queues or ()))
 
     @property
     def observations(self) -> str:
@@ -116,19 +152,32 @@ def check(given: Sequence[str]) -> None:
 
 def _plan(options: argparse.Namespace, command: str) -> Run:
     _reject_ignored(options)
+    options.messages = MESSAGES if options.messages is None else options.messages
+    options.speed = 1.0 if options.speed is None else options.speed
     whole = None if options.recorded else _choose_workload(options)
     workload = whole.scaled(options.messages) if whole and options.messages else whole
     stamp = f"{datetime.now(UTC):%Y%m%dT%H%M%S}_{secrets.token_hex(2)}"
-    name = f"{workload.name.replace('.', '_') if workload else 'recorded'}-{stamp}"
+    title = CQS_TABLE if options.workload == CQS_TABLE else workload.name if workload else "recorded"
+    name = f"{title.replace('.', '_')}-{stamp}"
     options.keyspace = options.keyspace or ("cqs" if options.endpoint else f"audit_{stamp.lower()}")
     check_journal_dirs([*(options.recorded or ()), *(options.journal or ())])
     uncut = whole.total if whole and whole != workload else 0
-    return Run(options, name, command, workload, uncut, now_ms())
+    run = Run(options, name, command, workload, uncut, now_ms())
+    if run.part.since_ms >= run.part.until_ms:
+        raise JobError("--since is not before --until.")
+    if options.must_keep_up and not (workload.send_rate if workload else options.speed):
+        raise JobError("--must-keep-up needs a schedule: this load is sent as fast as possible.")
+    return run
 
 
 def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
     """Returns the figures to compare with, and removes the tables of an earlier run, which had perhaps other views."""
-    before = prepare_output(options.output, options.compare)
+    inputs = [*(options.recorded or ()), *(options.journal or ()), options.workload]
+    if not options.endpoint:
+        folder = lock_output(options.output)
+        check_inputs_outside(str(folder), [DATA], inputs)
+        check_data(folder)
+    before = prepare_output(options.output, options.compare, inputs, OF_REPLAY)
     for table in (f"{options.output}/{name}" for name in (*OUTPUT_TABLES, "differences")):
         if files.exists(f"{table}/_SUCCESS"):
             files.remove(table)
@@ -136,21 +185,30 @@ def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
 
 
 def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog=prog, description=__doc__.partition("\n")[0])
+    parser = argparse.ArgumentParser(
+        prog=prog, description="Play a recording or a workload against a server, and audit it."
+    )
     played = parser.add_mutually_exclusive_group()
     played.add_argument("--workload", default="cqs-50", help="published workload, or .toml file (default: cqs-50)")
     played.add_argument(
-        "--recorded", type=location, action="append", metavar="FOLDER", help="replay the sends of this journal"
+        "--recorded", type=location, action="append", metavar="FOLDER", help="replay this journal or journal_url"
     )
     parser.add_argument(
         "--messages",
         type=count,
-        default=2_000,
         help="scale the workload to about this many messages (default: 2000); 0 = all",
     )
     parser.add_argument("--quit", type=float, metavar="P", help="probability that a receiver quits before deleting")
     parser.add_argument("--drop", type=float, metavar="P", help="probability that a call is lost")
-    parser.add_argument("--speed", type=speed, default=1.0, help="speed factor of --recorded; 0 = as fast as possible")
+    parser.add_argument("--speed", type=speed, help="speed factor of --recorded; 0 = as fast as possible")
+    for name in ("since", "until"):
+        about = f"replay what was recorded {name} this time: 2026-11-29T06:00:00Z, or 8h = 8 hours ago"
+        parser.add_argument(f"--{name}", type=parse_time, metavar="TIME", help=about)
+    parser.add_argument("--queues", action="append", metavar="PATTERN", help="replay only these queues: 'orders-*'")
+    parser.add_argument(
+        "--prompt-consumers", action="store_true", help="delete each message at once, instead of as it was recorded"
+    )
+    limits.add_limit_arguments(parser)
     parser.add_argument("--endpoint", type=endpoint, action="append", metavar="URL", help="use this SQS server")
     parser.add_argument("--journal", type=location, action="append", metavar="FOLDER", help="its journal, if it is CQS")
     add_store_arguments(parser, has_data_dir=False)
@@ -184,6 +242,15 @@ def _reject_ignored(options: argparse.Namespace) -> None:
     """Rejects options that would have no effect. Raises JobError."""
     if options.recorded and (options.quit is not None or options.drop is not None):
         raise JobError("--quit and --drop go with --workload: a recorded journal is replayed without faults.")
+    if options.recorded and options.messages is not None:
+        raise JobError("--messages goes with --workload: choose a part of a recording by --since, --until or --queues.")
+    for name in ("speed", "since", "until", "queues", "prompt_consumers"):
+        if not options.recorded and (value := getattr(options, name)) is not None and value is not False:
+            raise JobError(f"--{name.replace('_', '-')} goes with --recorded.")
+    if (options.nodes > 1 or options.redis != "spawn") and (options.endpoint or not options.cassandra):
+        raise JobError(
+            "--nodes and --redis are for nodes that this command starts: give --cassandra, and no --endpoint."
+        )
     if options.data_dir:
         raise JobError(
             "--data-dir has no effect here: a server that this command starts is reconciled without it; for your own, "
@@ -192,8 +259,8 @@ def _reject_ignored(options: argparse.Namespace) -> None:
         )
 
 
-def _choose_workload(options: argparse.Namespace) -> Workload:
-    workload = named(options.workload)
+def _choose_workload(options: argparse.Namespace, goal: int = CQS_GOALS[-1]) -> Workload:
+    workload = cqs_row(goal) if options.workload == CQS_TABLE else named(options.workload)
     chosen = {"quit_probability": options.quit, "drop_probability": options.drop}
     return replace(workload, **{name: value for name, value in chosen.items() if value is not None})
 
@@ -205,39 +272,65 @@ def _prove(run: Run) -> int:
     check_store(options, is_running=bool(options.endpoint))
     for url in options.endpoint or ():
         check_endpoint(url)
-    is_small = not is_submitted() and (run.workload is None or run.workload.total < SMALL_MAX)
-    settings = (SMALL if is_small else {}) | NO_SPECULATION | store_settings(options)
+    settings = _choose_settings(run) | NO_SPECULATION | store_settings(options)
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark), ExitStack() as until_audited:
             before = _prepare_output(options) if is_remote else before
             journals = [*(options.recorded or ()), *(options.journal or ())]
             prepare_workers(spark, journals, options.output, (*NEEDED, *NEEDED_BY_REPLAY))
+            recording = until_audited.enter_context(_read_recording(spark, run)) if options.recorded else None
             if options.endpoint:
-                target = until_audited.enter_context(_use_servers(run))
-                _run_load(spark, run, target)
+                target = until_audited.enter_context(_use_servers(run, recording))
+                _run_load(spark, run, target, recording)
             else:
                 with _start_servers(options) as target:
-                    _run_load(spark, run, target)
-            seen = spark.read.parquet(escape_glob(run.observations)).where(f"run = '{run.name}'")
+                    _run_load(spark, run, target, recording)
+            seen = coalesce_if_small(read_observations(spark, run.observations, run.name))
             views = _audit_views(spark, run, target, seen)
-            page = _write_report(run, target, views, seen, before)
+            answer = _judge_performance(run, target, recording, views, seen)
+            views = rename(views, run.name, answer.names)
+            page = _write_report(run, target, views, seen, before, answer)
     finally:
         stop_session(spark)
     for name, view in views.by_name.items():
         _log(f"{name}: {format_figures(view.totals, view.verdict)}")
     _log(*views.verdict.reasons, f"the figures of the verdict are from the {views.leading}")
+    _log(*answer.notes, f"{answer.pace}. {answer.reason}", *(f"limit broken: {one}" for one in answer.broken_limits))
+    for row in [paper_table.HEAD, ["--:"] * len(paper_table.HEAD), *answer.paper_table] if run.is_table else ():
+        sys.stdout.write(f"| {' | '.join(row)} |\n")
     sys.stdout.write(format_verdict_line(views.by_name[views.leading].totals, views.verdict, page) + "\n")
-    return EXIT_CODES[views.verdict.state]
+    return EXIT_CODES[views.verdict.state] or (limits.EXIT_CODE if answer.broken_limits else 0)
+
+
+def _choose_settings(run: Run) -> dict[str, str]:
+    if run.workload is not None:
+        return dict(SMALL) if not is_submitted() and run.workload.total < SMALL_MAX else {}
+    folders = run.options.recorded
+    is_size_known = all(files.local_journal(folder) and not is_archive(folder) for folder in folders)
+    return settings_for(folders, run.part.since_ms / 1_000) if is_size_known else {}
 
 
 @contextmanager
-def _use_servers(run: Run) -> Iterator[Target]:
+def _read_recording(spark: SparkSession, run: Run) -> Iterator[Recording]:
+    folders, stage = run.options.recorded, f"{run.options.output}/{INCOMING}"
+    files.remove(stage)
+    try:
+        yield read_recording(read_source(spark, folders, run.part, stage), run.part, stage, ", ".join(folders))
+    finally:
+        files.remove(stage)
+
+
+@contextmanager
+def _use_servers(run: Run, recording: Recording | None) -> Iterator[Target]:
     """Removes the run's queues at the end. Before the audit, that would end the messages that are lost."""
     try:
         yield Target(tuple(run.options.endpoint), tuple(run.options.journal or ()))
     finally:
         _log(*(f"could not remove the queue {left}" for left in remove_queues(run.options.endpoint[0], run.name)))
+        has_topics = recording and any(topic.arn for topic in recording.plan.topics.values())
+        if has_topics or (run.workload and run.workload.listeners and NO_TOPICS not in run.notes):
+            _log(*(f"could not remove the topic {left}" for left in remove_topics(run.options.endpoint[0], run.name)))
 
 
 def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target]:
@@ -247,25 +340,51 @@ def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target
     return run_server(folder)
 
 
-def _run_load(spark: SparkSession, run: Run, target: Target) -> None:
+def _run_load(spark: SparkSession, run: Run, target: Target, recording: Recording | None) -> None:
     """A server that fails is told in one line, without the stack trace that Spark logs for its task."""
     spark.sparkContext.setLogLevel("OFF")
-    _replay(spark, run, target)
+    if recording is None:
+        _play_workloads(spark, run, target)
+    else:
+        _play_recording(run, target, recording)
     spark.sparkContext.setLogLevel("ERROR")
 
 
-def _replay(spark: SparkSession, run: Run, target: Target) -> None:
-    where = " and ".join(target.endpoints)
-    if run.workload is not None:
-        cut = f" (cut from {run.uncut}; --messages 0 plays all)" if run.uncut else ""
-        _log(f"running {run.workload.total} messages of {run.workload.name}{cut} against {where}")
-        replay(spark, run.workload, target.endpoints, run.name, run.observations, tell=_log)
-        return
-    speed = run.options.speed
-    recorded = read_journal(spark, run.options.recorded, f"{run.options.output}/recorded")
-    sends = extract_sends(recorded.events)
-    _log(f"replaying {describe_replay(sends, recorded, run.options.recorded, speed)} against {where}")
-    replay_recorded(spark, sends, target.endpoints, run.name, run.observations, speed=speed, tell=_log)
+def _play_workloads(spark: SparkSession, run: Run, target: Target) -> None:
+    for goal in CQS_GOALS if run.is_table else CQS_GOALS[-1:]:
+        whole, label = _choose_workload(run.options, goal), f"{goal}-" if run.is_table else ""
+        load = whole.scaled(run.options.messages) if run.options.messages else whole
+        cut = f" (cut from {whole.total}; --messages 0 plays all)" if load != whole else ""
+        _log(f"running {load.total} messages of {load.name}{cut} against {' and '.join(target.endpoints)}")
+        replay(spark, load, target.endpoints, run.name, run.observations, tell=_log, label=label, notes=run.notes)
+
+
+def _play_recording(run: Run, target: Target, recording: Recording) -> None:
+    options, recorded = run.options, recording.performance
+    length = f", {recorded.sending_s / options.speed:.0f} s long," if options.speed else ""
+    what = f"{counted(recorded.sent, 'message')} of {', '.join(options.recorded)}{length}"
+    _log(f"replaying {what} against {' and '.join(target.endpoints)}")
+    played = Replay(run.name, recording.plan, target.endpoints, read_access(), options.speed, options.prompt_consumers)
+    replay_recorded(recording.calls, played, run.observations, _log)
+
+
+def _judge_performance(run: Run, target: Target, recording: Recording | None, views: Views, seen: DataFrame) -> Answer:
+    plan, recorded = (recording.plan, recording.performance) if recording else (None, None)
+    queues = plan.queues.values() if plan and not run.options.prompt_consumers else ()
+    measured = measure_run(seen, [queue.name for queue in queues if not queue.is_consumed])
+    pace, reason = judge_pace(measured, recorded, run.options.speed)
+    audited = views.by_name[views.leading].tables["queues"]
+    return Answer(
+        pace,
+        reason,
+        measured,
+        recorded,
+        subject=" and ".join(target.endpoints) + f", at speed {run.options.speed:g}" * bool(recording),
+        broken_limits=limits.list_broken_limits(run.options, measured, pace),
+        notes=plan.notes if plan else run.notes,
+        names=list_names(plan) if plan else {},
+        paper_table=paper_table.measure_table(seen, audited, len(target.endpoints)) if run.is_table else (),
+    )
 
 
 def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame) -> Views:
@@ -302,7 +421,9 @@ def _audit_journal(spark: SparkSession, run: Run, target: Target, rules: Rules) 
     return found
 
 
-def _write_report(run: Run, target: Target, views: Views, seen: DataFrame, before: dict[str, Any] | None) -> str:
+def _write_report(
+    run: Run, target: Target, views: Views, seen: DataFrame, before: dict[str, Any] | None, answer: Answer
+) -> str:
     faults = describe_faults(run.workload, seen)
     _log(*faults)
     return write_report(
@@ -315,6 +436,7 @@ def _write_report(run: Run, target: Target, views: Views, seen: DataFrame, befor
         faults_by_span=count_faults_by_span(seen, SPAN_MS),
         before=before,
         load=Load(run.workload, run.uncut, target.endpoints, *measure_load(seen)),
+        answer=answer,
     )
 
 

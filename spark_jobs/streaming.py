@@ -36,6 +36,7 @@ from spark_jobs.common.arguments import (
 )
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
+from spark_jobs.common.ownership import claim_output
 from spark_jobs.common.session import (
     DRIVER_MEMORY,
     JAVA_OPTIONS,
@@ -46,12 +47,12 @@ from spark_jobs.common.session import (
     stop_session,
 )
 from spark_jobs.common.workers import prepare_workers
-from spark_jobs.journal.archive import connect, has_journal_files, is_archive
+from spark_jobs.journal.archive import INCOMING, connect, has_journal_files, is_archive
 from spark_jobs.journal.files import FINISHED, UnreadableFiles, find_abandoned_files
 from spark_jobs.journal.integrity import Gap
 from spark_jobs.stream.batch import Delays, process_batch
 from spark_jobs.stream.exporter import serve_figures
-from spark_jobs.stream.figures import FIGURES
+from spark_jobs.stream.figures import FIGURES, METRICS
 from spark_jobs.stream.reading import process_files
 from spark_jobs.stream.source import OFFSETS, ArchiveSource
 
@@ -59,6 +60,7 @@ DELAY_MS = 1_200_000
 """Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
 ARCHIVE_DELAY_MS = 90_000
 """The same for a `journal_url`, whose files are finished after 30 s, and as long again for the upload."""
+_TABLES, _STATE = ("lost", "bad_lines", "stage"), ("states", "backlog", "checkpoint", OFFSETS, INCOMING, METRICS)
 
 FILE_AGE_MAX = "36500d"
 """Old files in the given directories are read too: by default Spark skips files a week older than the latest."""
@@ -181,6 +183,9 @@ def say_verdict(path: str) -> int:
 def _run(options: argparse.Namespace) -> int:
     check_journal_dirs(options.folders)
     figures = lock_output(options.output) / FIGURES
+    claim = partial(claim_output, options.output, options.folders, results=FIGURES, tables=_TABLES, others=_STATE)
+    if not files.needs_spark(options.output):
+        claim()
     folders = [folder for folder in options.folders if not folder.startswith("s3://")]  # Its batches size themselves.
     unread = settings_for(folders, figures.stat().st_mtime if figures.exists() else 0.0)
     if unread and not options.once:
@@ -188,6 +193,8 @@ def _run(options: argparse.Namespace) -> int:
     spark = start_session("audit-stream", options.master, memory=options.memory, settings=unread)
     try:
         with interruptible(spark, "interrupted; the same command continues from here"), ExitStack() as stack:
+            if files.needs_spark(options.output):
+                claim()
             if options.metrics_port is not None:
                 host = options.metrics_host or "127.0.0.1"
                 stack.enter_context(serve_figures(options.output, host, options.metrics_port))

@@ -22,6 +22,7 @@ from dataclasses import dataclass, fields, replace
 from functools import cache
 from itertools import accumulate
 from pathlib import Path
+from typing import NamedTuple
 
 from cqs.errors import UnreadableText
 from cqs.util.text import read_text
@@ -29,8 +30,34 @@ from cqs.util.toml import parse_toml
 from spark_jobs.common.errors import BadWorkload
 
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,40}")
-CQS_GOALS = (10, 50, 75, 100, 250, 500, 1_000)
+
+
+class PaperRow(NamedTuple):
+    """A row of the CQS paper's table (two API servers, eight Cassandra nodes, all virtual machines)."""
+
+    sent_per_s: int
+    empty_percent: int
+    ops_per_node: int
+    mean_ms: int
+    median_ms: int
+    p95_ms: int
+    p90_ms: int
+    max_ms: int
+
+
+CQS_PAPER = {
+    10: PaperRow(97, 95, 1156, 3, 2, 8, 4, 5252),
+    50: PaperRow(420, 77, 1324, 10, 2, 22, 14, 5379),
+    75: PaperRow(528, 65, 1299, 18, 3, 35, 19, 5406),
+    100: PaperRow(559, 55, 1170, 26, 4, 50, 25, 5163),
+    250: PaperRow(706, 29, 1195, 38, 12, 160, 67, 5060),
+    500: PaperRow(775, 16, 1233, 40, 13, 150, 71, 5020),
+    1_000: PaperRow(718, 11, 1127, 47, 14, 150, 81, 5458),
+}
+CQS_GOALS = tuple(CQS_PAPER)
 """Messages per second and queue in the CQS paper's table."""
+CQS_TABLE = "cqs-table"
+"""The name of all its rows, one after another."""
 BDQS_FAILURES = (0.0001, 0.001, 0.01, 0.1)
 ZDMQ_THREADS = (1, 2, 4, 8, 16, 32, 64, 96)
 ZDMQ_BYTES = (1_000, 10_000, 100_000, 1_000_000)
@@ -75,6 +102,11 @@ class Workload:
     """That a receiver stops before it deletes, and starts again."""
     drop_probability: float = 0.0
     """That a call loses its request or its answer, half and half; the client retries."""
+    listeners: int = 0
+    """If set, each of `queues` is a topic with so many subscribed queues, and each of these has `receivers`."""
+    is_pool: bool = False
+    pause_ms: int = 0
+    """A receiver's pause after an empty response."""
 
     def __post_init__(self) -> None:
         if not _NAME.fullmatch(self.name):
@@ -82,7 +114,10 @@ class Workload:
         for name in ("queues", "messages", "receive_max", "bytes", "visibility_s"):
             if getattr(self, name) < 1:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: a workload needs at least 1.")
-        for name in ("senders", "receivers", "send_rate", "process_ms", "wait_s", "tenants", "ramp_ms", "sending_ms"):
+        if self.is_pool and self.is_fifo:
+            raise BadWorkload("is_pool = true: a FIFO queue can't be a pool.")
+        spans = "process_ms", "wait_s", "ramp_ms", "sending_ms", "pause_ms"
+        for name in ("senders", "receivers", "listeners", "send_rate", "tenants", *spans):
             if not 0 <= getattr(self, name) < math.inf:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: it must be at least 0, and finite.")
         for name in ("quit_probability", "drop_probability"):
@@ -95,8 +130,8 @@ class Workload:
 
     @property
     def total(self) -> int:
-        """Messages in total."""
-        return self.queues * self.senders * self.messages
+        """Messages in total, of which a publish makes one for each listener."""
+        return self.queues * self.senders * self.messages * (self.listeners or 1)
 
     @property
     def sending_s(self) -> float:
@@ -107,6 +142,7 @@ class Workload:
     def scaled(self, messages: int) -> Workload:
         """The same shape with about `messages` messages in total, at least one per sender; a ramp is shortened by the
         same factor as the messages per sender."""
+        messages = max(1, messages // (self.listeners or 1))
         each = max(1, round(messages / (self.queues * self.senders)))
         if each >= self.messages:
             return self
@@ -152,6 +188,12 @@ def cqs_table(goal: int) -> Workload:
     )
 
 
+def cqs_row(goal: int) -> Workload:
+    """The same with the paper's short polls. Its receivers made about 100 calls a second each when nearly all were
+    empty, at 2 ms a call: hence the pause."""
+    return replace(cqs_table(goal), wait_s=0, pause_ms=7)
+
+
 def bdqs(failure: float = 0.0) -> Workload:
     """BDQS section V.D: all is sent, then all is received; calls are lost and receivers quit with this probability,
     which BDQS tests one after the other."""
@@ -162,10 +204,10 @@ def bdqs(failure: float = 0.0) -> Workload:
 
 
 def eqs() -> Workload:
-    """EQS: sixteen producers, one more each minute, 3,400 messages of 5 kB a minute each, for EQS_MINUTES; here with
-    twenty receivers that share the queue, since an SQS queue does not fan out."""
+    """EQS: sixteen producers, one more each minute, 3,400 messages of 5 kB a minute each, for EQS_MINUTES. Each of
+    twenty listeners gets every message."""
     return Workload(
-        "eqs", senders=16, receivers=20, messages=3_400 * EQS_MINUTES, send_rate=3_400 * 16 / 60, bytes=5_000,
+        "eqs", senders=16, listeners=20, messages=3_400 * EQS_MINUTES, send_rate=3_400 * 16 / 60, bytes=5_000,
         ramp_ms=60_000,
     )  # fmt: skip
 
@@ -179,8 +221,10 @@ def zdmq(threads: int, size: int) -> Workload:
 
 
 def quick() -> Workload:
-    """QuiCK's skewed load: a Pareto distribution of the tenants' send rates."""
-    return Workload("quick", queues=4, senders=4, receivers=4, messages=6_250, tenants=1_000, send_rate=250)
+    """QuiCK's skewed load on pools: a Pareto distribution of the tenants' send rates."""
+    return Workload(
+        "quick", queues=4, senders=4, receivers=4, messages=6_250, tenants=1_000, send_rate=250, is_pool=True
+    )
 
 
 @cache
@@ -207,4 +251,4 @@ def named(name: str) -> Workload:
         return known[name]
     if name.lower().endswith(".toml"):
         return from_toml(name)
-    raise BadWorkload(f"{name} is not a workload: name a .toml file or one of {', '.join(known)}.")
+    raise BadWorkload(f"{name} is not a workload: name a .toml file or one of {', '.join([*known, CQS_TABLE])}.")

@@ -71,5 +71,5 @@ def find_resends(messages: DataFrame) -> DataFrame:
     """Findings: messages that repeat an index of their run's sender, because the sender got no answer and retried. They
     are not the queue's duplicates."""
     numbered = messages.where("is_known AND NOT is_arrival AND sender != '' AND index >= 0")
-    firsts = numbered.selectExpr("*", "min(address) OVER (PARTITION BY run, sender, index) AS first")
+    firsts = numbered.selectExpr("*", "min(address) OVER (PARTITION BY uid, run, sender, index) AS first")
     return apply_rules(firsts, [Rule(Kind.SENT_AGAIN, "address != first", "sent_ms", "concat('repeats ', first)")])

@@ -37,6 +37,8 @@ def compare_views(
 ) -> Differences:
     """`logged` and `seen` are the lifecycles of the two views. Writes a finding for each message to `output`."""
     unanswered = observations.groupBy("queue").agg(F.expr(f"max({IS_UNANSWERED}) AS has_unanswered"))
+    # An envelope hides from the journal the attributes that name a message.
+    seen = seen.join(observations.where("is_wrapped"), _MESSAGE, "left_anti")
     found = write_parquet(_find_differences(logged, seen, unanswered), output)
     how = "substring_index(detail, ':', 1)"
     counts = found.groupBy(F.expr(how)).count().collect()

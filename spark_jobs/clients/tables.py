@@ -28,6 +28,7 @@ from spark_jobs.journal.tables import QUEUE
 if TYPE_CHECKING:
     import pyarrow as pa
 
+DEAD_LETTERED = "dead letter"
 IS_UNANSWERED = "event = 'receive' AND outcome IN ('unknown', 'dropped')"
 """Calls that may have taken messages which no client saw."""
 SCOPE = [*QUEUE, "tenant", "run", "is_whole"]
@@ -39,36 +40,42 @@ _LABELS = [*QUEUE, "run", "is_fifo"]
 
 def select_calls(observations: DataFrame, skew_ms: int) -> DataFrame:
     """The observations with the columns that name a queue. Each call begins `skew_ms` earlier."""
-    return coalesce_if_small(observations).withColumns(
-        {
-            "account": F.lit(""),
-            "uid": F.xxhash64("queue"),
-            "is_fifo": F.col("queue").endswith(".fifo"),
-            "began_us": F.col("began_us") - 1_000 * skew_ms,
-        }
+    return (
+        coalesce_if_small(observations)
+        .where("queue != ''")
+        .withColumns(
+            {
+                "account": F.lit(""),
+                "uid": F.xxhash64("queue"),
+                "is_fifo": F.col("queue").endswith(".fifo"),
+                "began_us": F.col("began_us") - 1_000 * skew_ms,
+            }
+        )
     )
 
 
 def summarize_sends(calls: DataFrame) -> DataFrame:
     """One row for each message whose send may have had an effect; `acknowledged_us` is null without a response."""
-    return aggregate(
+    sends = aggregate(
         calls.where("event = 'send' AND outcome != 'failed'"),
         [*_LABELS, "sender", "index"],
         "count(*) AS tries",
         "min(began_us) AS sent_us",
-        "max(IF(outcome = 'ok', ended_us, NULL)) AS acknowledged_us",
+        "min(IF(outcome = 'ok', ended_us, NULL)) AS acknowledged_us",
         "max(IF(outcome = 'ok', message_id, NULL)) AS message_id",
         "max(md5) AS sent_md5",
         "max(group) AS tenant",
         "max(hidden_ms) AS delay_ms",
     )
+    is_copy = "count(*) OVER (PARTITION BY sender, index) > 1"
+    return sends.selectExpr("*", f"concat(sender, '#', index, IF({is_copy}, concat(' in ', queue), '')) AS name")
 
 
 def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
     """The deliveries and deletes, each with the `address`, `sender`, `index`, `copy` and `tenant` of its message. That
     is the one whose send was answered with its id, or else the one that its body names."""
     steps = calls.where("event = 'receive' AND outcome = 'ok' OR event = 'delete' AND outcome != 'quit'")
-    answered = sends.selectExpr(*_ID, "sender AS its_sender", "index AS its_index")
+    answered = sends.where("message_id != ''").selectExpr(*_ID, "sender AS its_sender", "index AS its_index")
     claimed = steps.groupBy(*_ID, "sender", "index").agg(F.min("ended_us").alias("first_us"))
     named = claimed.join(answered, _ID, "left").selectExpr(
         *_ID, "first_us", "coalesce(its_sender, sender) AS sender", "coalesce(its_index, index) AS index"
@@ -77,11 +84,11 @@ def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
     rank = "row_number() OVER (PARTITION BY uid, sender, index ORDER BY first_us, message_id)"
     copies = (
         ids.select(*_ID, "first.*")
-        .join(sends.select(*_MESSAGE, "tries", "is_fifo", "tenant"), _MESSAGE, "left")
+        .join(sends.select(*_MESSAGE, "tries", "is_fifo", "tenant", "name"), _MESSAGE, "left")
         .withColumn("copy", F.expr(f"IF(is_fifo, 0, least({rank}, tries) - 1)"))
         .selectExpr(
             *("message_id", *_MESSAGE, "copy", "coalesce(tenant, '') AS tenant"),
-            "IF(tries IS NULL, message_id, concat(sender, '#', index, IF(copy > 0, concat('/', copy), ''))) AS address",
+            "IF(tries IS NULL, message_id, concat(name, IF(copy > 0, concat('/', copy), ''))) AS address",
         )
     )
     return steps.drop("sender", "index").join(copies, _ID)
@@ -102,7 +109,7 @@ def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
     return seen.join(sends, [*_LABELS, "sender", "index"], "full_outer").selectExpr(
         *(*_LABELS, "sender", "index", "tries", "sent_us", "acknowledged_us", "first"),
         *("received_md5_min", "received_md5_max", "sent_md5 AS md5", "CAST(NULL AS long) AS moved_ms"),
-        "coalesce(address, concat(sender, '#', index)) AS address",
+        "coalesce(address, name) AS address",
         "coalesce(tenant, '') AS tenant",
         "IF(tries IS NULL, 0, coalesce(copy, 0)) AS copy",
         "acknowledged_us IS NOT NULL AND coalesce(copy, 0) = 0 AS is_known",
@@ -114,6 +121,16 @@ def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
     )
 
 
+def mark_dead_letters(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
+    """A message that was never deleted has moved if it was received from a dead-letter queue: as often as it has such
+    copies, which look alike there."""
+    found = calls.where(f"outcome = '{DEAD_LETTERED}'")
+    dead = aggregate(found, ["sender", "index"], "size(collect_set(message_id)) AS dead_letters")
+    is_moved = "fate = '' AND dead_letters >= count_if(fate = '') OVER (PARTITION BY sender, index)"
+    marked = lifecycles.join(dead, ["sender", "index"], "left")
+    return marked.withColumn("fate", F.expr(f"IF({is_moved}, 'moved', fate)")).drop("dead_letters")
+
+
 def build_transitions(steps: DataFrame) -> DataFrame:
     """The deliveries, with the state that each met. `since_us`: when the earlier of this receive
     and the one before began."""
@@ -121,19 +138,20 @@ def build_transitions(steps: DataFrame) -> DataFrame:
     lease_us = F.last(F.expr("IF(event = 'receive', began_us + 1000 * hidden_ms, NULL)"), True).over(by_client)
     is_sure = F.expr("event = 'delete' AND outcome = 'ok' AND ended_us < lease_us")
     deleted_us = F.min(F.when(is_sure, F.col("ended_us"))).over(Window.partitionBy("address"))
-    previous_us = F.lag("began_us").over(Window.partitionBy("address").orderBy("ended_us", "position"))
+    in_order = Window.partitionBy("address").orderBy("ended_us", "position")
     return (
         steps.withColumn("lease_us", lease_us)
         .withColumn("deleted_us", deleted_us)
         .where("event = 'receive'")
-        .withColumn("previous_us", previous_us)
+        .withColumn("previous_us", F.lag("began_us").over(in_order))
+        .withColumn("least_ms", F.least("hidden_ms", F.lag("hidden_ms").over(in_order)))
         .selectExpr(
             *(*_LABELS, "tenant", "address", "client", "position", "began_us", "ended_us", "hidden_ms"),
             *("true AS is_delivery", f"'{EventName.RECEIVED}' AS event"),
             "(ended_us + 999) DIV 1000 AS received_ms",
             "least(previous_us, began_us) AS since_us",
             f"IF(previous_us IS NULL, NULL, '{EventName.RECEIVED}') AS previous_event",
-            "IF(previous_us IS NULL, NULL, least(previous_us, began_us) DIV 1000 + hidden_ms) AS previous_until_ms",
+            "IF(previous_us IS NULL, NULL, least(previous_us, began_us) DIV 1000 + least_ms) AS previous_until_ms",
             "IF(deleted_us < began_us, deleted_us DIV 1000, NULL) AS deleted_before_ms",
         )
     )
@@ -184,6 +202,11 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
     deleted = steps.where("event = 'delete'").selectExpr(
         "address", f"'{EventName.DELETED}' AS event", "began_us AS time_ms"
     )
+    moved = aggregate(  # At some time after its last delivery.
+        transitions.join(lifecycles.where("fate = 'moved'"), "address", "left_semi"),
+        ["address"],
+        *(f"max('{EventName.DELETED}') AS event", "max(ended_us) + 1 AS time_ms"),
+    )
     delivered = (
         transitions.where("deleted_before_ms IS NULL")
         .selectExpr(
@@ -195,5 +218,5 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
     sequences = places.where("NOT is_whole").selectExpr("address", "sent + 1 AS sequence")
     messages = lifecycles.where("is_fifo").select(*QUEUE, "tenant", "run", "address").join(sequences, "address")
     constant = {name: F.lit(0) for name in ("generation", "at_ms", "number")}
-    line = union_all(sent, deleted, delivered).join(messages, "address")
+    line = union_all(sent, deleted, moved, delivered).join(messages, "address")
     return line.withColumns(constant | {"is_new": F.lit(True), "is_send": F.col("event") == EventName.SENT.value})

@@ -184,7 +184,7 @@ def lock_output(folder: str) -> Path:
         path.mkdir(parents=True, exist_ok=True)
         place = path.resolve()
         if place not in _LOCKS:
-            lock = (place / ".lock").open("w")
+            lock = (place / ".lock").open("a")
             _LOCKS[place] = lock
             atexit.register(lock.close)
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

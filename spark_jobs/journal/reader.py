@@ -53,6 +53,7 @@ class Journal:
     """How many files were not read, because nothing in them can matter."""
     publishes: DataFrame | None = None
     """The events of publishes, which are not among `events`; None if there are none."""
+    lines: DataFrame | None = None
 
 
 def read_journal(spark: SparkSession, folders: Sequence[str], stage: str, reach: TimeRange | None = None) -> Journal:
@@ -85,6 +86,7 @@ def read_journal(spark: SparkSession, folders: Sequence[str], stage: str, reach:
         nodes=tuple(sorted({summary.node for summary in told})),
         unread=len(unread.paths),
         publishes=_select(lines, integrity, is_event(EventName.PUBLISHED)) if has_publishes else None,
+        lines=lines,
     )
 
 
@@ -109,8 +111,14 @@ def select_events(lines: DataFrame, integrity: Integrity) -> DataFrame:
     return _select(lines, integrity, ~is_event(*RECORDER_EVENTS, EventName.PUBLISHED))
 
 
-def _select(lines: DataFrame, integrity: Integrity, is_wanted: Column) -> DataFrame:
-    events = _split(lines.where(is_wanted)).where(f"NOT {event_in(EventName.ALIVE)} OR uid != 0")
+def select_alive(journal: Journal) -> DataFrame:
+    """The events in which servers tell of themselves, their queues' settings and their calls."""
+    assert journal.lines is not None
+    return _select(journal.lines, journal.integrity, is_event(EventName.ALIVE), "true")
+
+
+def _select(lines: DataFrame, integrity: Integrity, is_wanted: Column, is_alive_wanted: str = "uid != 0") -> DataFrame:
+    events = _split(lines.where(is_wanted)).where(f"NOT {event_in(EventName.ALIVE)} OR {is_alive_wanted}")
     if integrity.duplicates:
         events = events.where(~F.col("path").isin(integrity.duplicates))
     if integrity.is_overlapping:

@@ -9,8 +9,8 @@ total-queue checker. The verdict is that of `spark_jobs.clients`.
     duplicated     receives of a message after its first
     unexpected     received, though nobody tried to send it
 
-A message is identified by (sender, index). A send that was retried after an unknown outcome may exist twice; its second
-receive counts as duplicated here.
+A message is identified by (queue, sender, index). A send that was retried after an unknown outcome may exist twice;
+its second receive counts as duplicated here.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def check_total_queue(observations: DataFrame) -> dict[str, int]:
     receives = (F.col("event") == "receive") & (F.col("outcome") == "ok")
     by_message = (
         observations.where((sends | receives) & ((F.col("index") >= 0) | receives))
-        .groupBy("sender", "index")
+        .groupBy("queue", "sender", "index")
         .agg(
             F.max(sends).alias("tried"),
             F.max(sends & (F.col("outcome") == "ok")).alias("acked"),

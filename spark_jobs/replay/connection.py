@@ -9,10 +9,9 @@ import os
 import re
 import socket
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import urlencode
 from xml.etree import ElementTree
 
 from cqs.client import CallFailed, Keys
@@ -20,6 +19,7 @@ from cqs.client.options import Settings
 from cqs.client.wire import IDLE_S_MAX, Response, build_failure, build_post, build_request, encode_members, is_closed
 from cqs.errors import ConfigError
 from spark_jobs.common.errors import EndpointFailed
+from spark_jobs.replay.query import SNS_ACTIONS, encode_form, read_xml
 
 TIMEOUT_S = 60.0
 """It covers the longest long poll, and a server under overload."""
@@ -69,7 +69,7 @@ class Connection:
         OSError."""
         response = self._exchange(action, request)
         try:
-            members = _read_xml(response.body, action) if self.access.is_query else json.loads(response.body or b"{}")
+            members = read_xml(response.body, action) if self._is_query(action) else json.loads(response.body or b"{}")
         except (ValueError, LookupError, RecursionError, ElementTree.ParseError):
             members = None
         if isinstance(members, dict):
@@ -144,12 +144,15 @@ class Connection:
             self._socket = settings.tls.wrap_socket(self._socket, server_hostname=settings.host)
         return self._socket
 
+    def _is_query(self, action: str) -> bool:
+        return self.access.is_query or action in SNS_ACTIONS
+
     def _encode(self, action: str, request: Mapping[str, Any]) -> bytes:
-        if not self.access.is_query:
+        if not self._is_query(action):
             return build_request(self._settings, action, encode_members(request))
-        form = urlencode([("Action", action), ("Version", "2012-11-05"), *_flatten(request)], errors="replace")
+        service = "sns" if action in SNS_ACTIONS else "sqs"
         headers = {"Host": self._settings.authority, "Content-Type": "application/x-www-form-urlencoded"}
-        return build_post(self._settings, "sqs", headers, form.encode())
+        return build_post(self._settings, service, headers, encode_form(action, request))
 
     def _quote(self, text: str) -> str:
         """A server's words as one short line, without the keys: Amazon's repeat the session token. A key as short as
@@ -158,36 +161,3 @@ class Connection:
             if value := self.access.environ.get(name):
                 text = re.sub(re.escape(value) if len(value) >= 8 else rf"\b{re.escape(value)}\b", f"${name}", text)
         return "".join(sign if sign.isprintable() else "?" for sign in " ".join(text.split())[:_TEXT_MAX])
-
-
-def _flatten(request: Mapping[str, Any]) -> Iterator[tuple[str, object]]:
-    """The fields of a Query request. Its only nested members are Attributes and MessageAttributes."""
-    for member, value in request.items():
-        if isinstance(value, Mapping):
-            for number, (name, inner) in enumerate(value.items(), 1):
-                path = f"{member.removesuffix('s')}.{number}"
-                yield f"{path}.Name", name
-                if isinstance(inner, Mapping):
-                    yield from ((f"{path}.Value.{key}", text) for key, text in inner.items())
-                else:
-                    yield f"{path}.Value", inner
-        elif value is not None:
-            yield member, value
-
-
-def _read_xml(body: bytes, action: str) -> dict[str, Any] | None:
-    """A Query response as the JSON protocol has it; None for other XML."""
-    root = ElementTree.fromstring(body)
-    if code := root.findtext(".//{*}Error/{*}Code"):
-        return {"__type": code, "message": root.findtext(".//{*}Error/{*}Message")}
-    if root.tag.rpartition("}")[2] != f"{action}Response":
-        return None
-    result = f"{{*}}{action}Result"
-    return _read_texts(root.findall(f"{result}/*")) | {
-        "Messages": [_read_texts(list(message)) for message in root.findall(f"{result}/{{*}}Message")],
-        "QueueUrls": [url.text for url in root.findall(f"{result}/{{*}}QueueUrl")],
-    }
-
-
-def _read_texts(elements: list[ElementTree.Element]) -> dict[str, Any]:
-    return {element.tag.rpartition("}")[2]: element.text or "" for element in elements}

@@ -45,6 +45,24 @@ def remove_queues(endpoint: str, run: str) -> list[str]:
         return [f"{run}-*: {_get_reason(error)}"]
 
 
+def remove_topics(endpoint: str, run: str) -> list[str]:
+    """The same for topics."""
+    arns, token, left = [], None, []
+    with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
+        try:
+            for _ in range(PAGES_MAX):
+                page = _retry(connection.call, "ListTopics", {"NextToken": token})
+                arns += [one.get("TopicArn", "") for one in page["Topics"]]
+                if not (token := page.get("NextToken")):
+                    break
+            for arn in arns:
+                if arn.rpartition(":")[2].startswith(f"{run}-"):
+                    _retry(connection.call, "DeleteTopic", {"TopicArn": arn})
+        except CallFailed as error:
+            left.append(f"{run}-*: {_get_reason(error)}")
+    return left
+
+
 def _list_queues(connection: Connection, prefix: str) -> dict[str, str]:
     """URLs by name. A server may ignore the prefix."""
     urls: dict[str, str] = {}

@@ -34,6 +34,7 @@ from spark_jobs.replay.lossy_client import (
     parse_body,
 )
 from spark_jobs.replay.observations import Observation, Observe, compute_md5, now_us
+from spark_jobs.replay.scheduler import CpuMeter
 from spark_jobs.workload import Workload, tenant_rates
 
 TRIES_MAX = 50
@@ -46,9 +47,12 @@ PATIENCE_S = 60.0
 """How long a receiver that gets nothing waits for sends still in progress, and any client for a server that is away."""
 HELD_MAX = 10_000
 """Maximum number of observations waiting to be written."""
+GATHER_S = 0.05
+"""Observations are gathered for so long, since a batch of them costs more to write than a call to make."""
 DELETES_MAX = 5
 """A message that comes again after so many deletes does not keep its receiver: it may come for ever."""
 _REMEMBERED_MAX = 10_000
+_ACTIONS = {"send": "SendMessage", "receive": "ReceiveMessage", "delete": "DeleteMessage"}
 _CREATING = threading.Lock()
 """Some servers crash when queues are created at the same time."""
 
@@ -67,6 +71,9 @@ class ClientSpec:
     """Its number among the senders, or receivers, of its queue."""
     seed: int
     access: Access = field(default_factory=Access)
+    listeners: Sequence[tuple[str, str]] = ()
+    """The name and URL of each queue that gets a sender's messages. `url` is then their topic's ARN, or "" if the
+    server has no topics."""
 
 
 IsSending = Callable[[], bool]
@@ -106,6 +113,8 @@ def run_in_threads(jobs: Sequence[tuple[str, Callable[[Observe], None]]]) -> Ite
     while left:
         batch: list[Observation] = []
         item = seen.get()
+        if isinstance(item, Observation) and seen.qsize() < 1_000:
+            time.sleep(GATHER_S)
         while True:
             if isinstance(item, BaseException):
                 raise item
@@ -133,6 +142,7 @@ class LoadClient:
         self._url = part.url
         self._observe = observe
         self._is_sending = is_sending
+        self._due: dict[str, int] = {}
         self._refusals = 0
         self._away_since_s: float | None = None
         self._deletes: Counter[str] = Counter()
@@ -152,8 +162,14 @@ class LoadClient:
         start_s = time.monotonic() + load.ramp_ms * part.number / 1_000
         gap_s = load.senders / load.send_rate if load.send_rate else 0.0
         start_s += gap_s * part.number / max(1, load.senders)
+        cpu = CpuMeter()
         for index in range(load.messages):
-            time.sleep(max(0.0, start_s + index * gap_s - time.monotonic()))
+            due_s, free_s = start_s + index * gap_s, time.monotonic()
+            time.sleep(max(0.0, due_s - free_s))
+            if gap_s:
+                late_s = time.monotonic() - due_s
+                lag_s = late_s if cpu.is_saturated() else time.monotonic() - max(due_s, free_s)
+                self._due = {"due_us": now_us() - int(late_s * 1e6), "lag_us": int(lag_s * 1e6)}
             group = f"t{self._tenant()}" if load.tenants else "g" if load.is_fifo else ""
             self.send(index, load.bytes, group)
 
@@ -170,18 +186,31 @@ class LoadClient:
         body = build_body(part.run, part.name, index, size, self._rng)
         dedup_id = f"{part.run}-{part.name}-{index}" if self._workload.is_fifo else ""
         known: dict[str, Any] = {"sender": part.name, "index": index, "group": group}
-        known |= {"md5": compute_md5(body), "hidden_ms": delay_s * 1_000}
+        known |= {"md5": compute_md5(body), "hidden_ms": delay_s * 1_000} | self._due
+        message = body, content, group, dedup_id, delay_s
+        if not part.listeners:
+            self._send_to("", message, [known])
+        elif part.url:
+            copies = [{"queue": name, "position": place} for place, (name, _) in enumerate(part.listeners)]
+            self._send_to(part.url, message, [known | copy | {"action": "Publish"} for copy in copies])
+        else:
+            for name, url in part.listeners:
+                self._send_to(url, message, [known | {"queue": name}])
+
+    def _send_to(self, url: str, message: tuple[str, Content, str, str, int], copies: list[dict[str, Any]]) -> None:
         while True:
             began = now_us()
             try:
-                message_id = self._client.send(self._url, body, content, group, dedup_id, delay_s)
+                message_id = self._client.send(url or self._url, *message)
             except (CallRejected, OutcomeUnknown) as error:
-                self._see("send", error.outcome, began, **known)
+                for known in copies:
+                    self._see("send", error.outcome, began, **known)
                 if not self._recover("send", error):
                     reason = f"has not answered a send for {PATIENCE_S:g} s: {error}"
-                    raise EndpointFailed(f"{part.endpoint} {reason}") from error
+                    raise EndpointFailed(f"{self._part.endpoint} {reason}") from error
             else:
-                self._see("send", "ok", began, **known, message_id=message_id)
+                for known in copies:
+                    self._see("send", "ok", began, **known, message_id=message_id)
                 return
 
     def _receive_all(self) -> None:
@@ -226,6 +255,7 @@ class LoadClient:
         load = self._workload
         if not messages:
             self._see("receive", "empty", began_us, ended_us)
+            time.sleep(load.pause_ms / 1_000)
         seen = [self._see_message(message, position, began_us, ended_us) for position, message in enumerate(messages)]
         if len(self._deletes) > _REMEMBERED_MAX:
             self._deletes.clear()
@@ -300,4 +330,5 @@ class LoadClient:
         part, ended_us = self._part, ended_us or now_us()
         known |= {"began_us": began_us, "ended_us": ended_us}
         known |= {"at_ms": began_us // 1_000, "took_ms": (ended_us - began_us) / 1_000}
-        self._observe(Observation(part.run, part.name, part.queue, event, outcome, **known))
+        known = {"queue": part.queue, "action": _ACTIONS.get(event, "")} | known
+        self._observe(Observation(part.run, part.name, event=event, outcome=outcome, **known))

@@ -56,10 +56,11 @@ class Content:
     is_intact: bool
 
 
-def build_body(run: str, sender: str, index: int, size: int, rng: random.Random) -> str:
-    """A body of about `size` bytes, but at least its head."""
+def build_body(run: str, sender: str, index: int, size: int, rng: random.Random, script: str = "") -> str:
+    """A body of about `size` bytes, but at least its head and the script, with which its padding begins."""
     head = f"{run} {sender} {index} "
-    padding = rng.randbytes(max(1, (size - len(head) - 33) // 2 + 1)).hex()[: max(1, size - len(head) - 33)]
+    missing = max(1, size - len(head) - len(script) - 33)
+    padding = script + rng.randbytes(missing // 2 + 1).hex()[:missing]
     return f"{head}{hashlib.md5(padding.encode(), usedforsecurity=False).hexdigest()} {padding}"
 
 
@@ -111,7 +112,7 @@ class LossyClient:
             raise _classify(error) from error
 
     def send(self, url: str, body: str, content: Content, group: str = "", dedup_id: str = "", delay_s: int = 0) -> str:
-        """The message id. Raises CallRejected, OutcomeUnknown."""
+        """The message id; "" if `url` is the ARN of a topic. Raises CallRejected, OutcomeUnknown."""
         says = build_attributes(content)
         request: dict[str, Any] = {
             "QueueUrl": url,
@@ -124,6 +125,10 @@ class LossyClient:
             request["MessageGroupId"] = group
         if dedup_id:
             request["MessageDeduplicationId"] = dedup_id
+        if url.startswith("arn:"):
+            request |= {"TopicArn": request.pop("QueueUrl"), "Message": request.pop("MessageBody")}
+            self.call("Publish", request, "MessageId")
+            return ""
         return _to_text(self.call("SendMessage", request, "MessageId")["MessageId"])
 
     def receive(self, url: str, count_max: int, wait_s: int) -> list[dict[str, Any]]:

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 OBSERVATION = (
     "run string, client string, queue string, event string, outcome string, sender string, index long, "
     "is_intact boolean, message_id string, receive_count long, at_ms long, took_ms double, began_us long, "
-    "ended_us long, position long, group string, md5 string, hidden_ms long"
+    "ended_us long, position long, group string, md5 string, hidden_ms long, action string, due_us long, "
+    "lag_us long, is_wrapped boolean"
 )
 
 
@@ -20,6 +21,9 @@ class Observation:
 
     `event`: send, receive, delete, or create (the queue was gone). `outcome`: ok, empty (a receive without messages),
     failed (it had no effect), unknown (no response), dropped (none, on purpose), quit (a delete that was not tried).
+
+    A publish is a send for each copy, or the event publish if it has none. The event change is one of a lease. In a
+    dead-letter queue, the receive of a moved message has the outcome "dead letter", and its delete is a drain.
     """
 
     run: str
@@ -39,13 +43,20 @@ class Observation:
     ended_us: int = 0
     """After the response was read."""
     position: int = 0
-    """Of the message in the response."""
+    """Of the message in the call."""
     group: str = ""
     """The message group of a send."""
     md5: str = ""
     """Of the body that was sent or received."""
     hidden_ms: int = 0
-    """The delay of a send; the visibility timeout of a receive."""
+    """The delay of a send; the visibility timeout of a receive, or less if its consumer will shorten it."""
+    action: str = ""
+    due_us: int = 0
+    """When the schedule wanted the call to begin; 0 = there is none."""
+    lag_us: int = 0
+    """How much later the generator began it, without the time that it waited for the server."""
+    is_wrapped: bool = False
+    """The copy of a publish is in SNS's envelope."""
 
 
 Observe = Callable[[Observation], None]

@@ -10,10 +10,11 @@ Spark may run a task again, and keeps the output of only one attempt. So the dri
 from __future__ import annotations
 
 import json
+import math
 import socket
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -24,6 +25,8 @@ EVERY_S = 2.0
 ANSWER_S_MAX = 1.0
 CLAIMS_MAX = 30
 """How often a claim is sent without an answer."""
+START_S, START_S_MAX = 0.5, 180.0
+"""How long after the last task the schedule begins, and how long the first waits for that one."""
 _BYTES_MAX = 4_096
 _REASON_MAX = 280
 
@@ -57,6 +60,22 @@ def fetch_totals(address: tuple[str, int]) -> dict[str, int] | None:
     """The totals that the driver has received from all tasks, at most about a second old; None without an answer."""
     totals: dict[str, int] | None = _ask(address, [])
     return totals
+
+
+def await_start(address: tuple[str, int], phase: str, task: int, tasks: int) -> float:
+    """Waits until all tasks of the phase run, and returns their common start by this machine's monotonic clock. Raises
+    TaskRefused."""
+    until_s = time.monotonic() + START_S_MAX
+    while (left_s := _ask(address, ["ready", phase, task, tasks])) is None:
+        if time.monotonic() > until_s:
+            raise TaskRefused(f"Spark does not run the {tasks} tasks of the load at once: give it that many cores.")
+        time.sleep(0.05)
+    return time.monotonic() + float(left_s)
+
+
+def measure_quiet_s(address: tuple[str, int], task: int, is_busy: bool) -> float:
+    """Tells whether this task is busy, and returns for how long none has been; 0 without an answer."""
+    return float(_ask(address, [task, is_busy]) or 0)
 
 
 @contextmanager
@@ -110,6 +129,8 @@ def show_progress(
 def _listen(listening: socket.socket, ending: threading.Event, tell: Callable[[str], None]) -> None:
     totals: Counter[str] = Counter()
     claims: dict[str, tuple[int, str]] = {}
+    ready: defaultdict[str, dict[int, float]] = defaultdict(dict)
+    idle_since: dict[int, float] = {}
     told, told_s = "", time.monotonic()
     while not ending.is_set():
         with suppress(OSError, ValueError, TypeError):
@@ -121,6 +142,15 @@ def _listen(listening: socket.socket, ending: threading.Event, tell: Callable[[s
                     if task not in claims or (reason and claims[task][0] == attempt):
                         claims[task] = (attempt, reason)
                     listening.sendto(json.dumps(claims[task]).encode(), address)
+                case ["ready", str(phase), int(place), int(tasks)]:
+                    ready[phase].setdefault(place, now_s := time.monotonic())
+                    idle_since[place] = math.inf
+                    left_s = max(ready[phase].values()) + START_S - now_s if len(ready[phase]) == tasks else None
+                    listening.sendto(json.dumps(left_s).encode(), address)
+                case [int(place), bool(is_busy)]:
+                    now_s = time.monotonic()
+                    idle_since[place] = math.inf if is_busy else min(idle_since.get(place, now_s), now_s)
+                    listening.sendto(json.dumps(max(0, now_s - max(idle_since.values()))).encode(), address)
                 case dict(counts):
                     totals.update(counts)
         text = "  ".join(f"{name} {count}" for name, count in sorted(totals.items()))

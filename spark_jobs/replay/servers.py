@@ -22,12 +22,18 @@ from pathlib import Path
 from urllib.request import urlopen
 
 from spark_jobs.common.errors import JobError
+from spark_jobs.common.ownership import refuse
+from spark_jobs.journal.files import is_locked
 from spark_jobs.stores.cassandra import Keyspace
+from spark_jobs.stores.sqlite import LOCK_NAME
 
 START_S_MAX = 60
 STOP_S_MAX = 60
 _COMMAND = (sys.executable, "-m", "cqs")
 _LOG = re.compile(r"(server|node-[0-9]+)\.log")
+DATA, _INVENTORY = "data", "made-by-replay"
+_CLOSING_S = 5
+"""A server writes no file later than this after its last line in the log."""
 
 
 class NoServer(JobError):
@@ -46,8 +52,7 @@ class Target:
 @contextmanager
 def run_server(output: Path) -> Iterator[Target]:
     """One server on SQLite until the end of the block. Raises NoServer."""
-    data_dir = _fresh_data(output)
-    with _serving(data_dir, output / "server.log", []) as endpoint:
+    with _fresh_data(output) as data_dir, _serving(data_dir, output / "server.log", []) as endpoint:
         yield Target((endpoint,), (str(data_dir / "journal"),), str(data_dir))
 
 
@@ -60,9 +65,8 @@ def run_nodes(output: Path, keyspace: Keyspace, redis: str, count: int) -> Itera
     _run("schema", "apply", "--keyspace", keyspace.name, "--cassandra", f"{hosts[0]}:{port}", *access)
     options = ["--cassandra", ",".join(hosts), "--cassandra-port", str(port), *access]
     options += ["--cassandra-keyspace", keyspace.name]
-    data_dir = _fresh_data(output)
-    folders = [data_dir / f"node-{number}" for number in range(1, count + 1)]
-    with ExitStack() as nodes:
+    with _fresh_data(output) as data_dir, ExitStack() as nodes:
+        folders = [data_dir / f"node-{number}" for number in range(1, count + 1)]
         endpoints = [
             nodes.enter_context(
                 _serving(
@@ -126,12 +130,57 @@ def _environment() -> Mapping[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
 
 
-def _fresh_data(output: Path) -> Path:
-    """The empty data directory. Removes an earlier run's data, and the logs of its servers."""
-    for path in list(output.glob("*.log")):
-        if _LOG.fullmatch(path.name):
-            path.unlink()
-    folder = output / "data"
+def check_data(output: Path) -> None:
+    """Raises NoOutput unless the data directory and the logs are as an earlier run left them, or absent."""
+    folder, found = output / DATA, _take_inventory(output)
+    inventory = folder / _INVENTORY
+    if folder.is_symlink() or folder.is_file() or any(map(is_locked, folder.rglob(LOCK_NAME))):
+        raise refuse(folder)
+    if folder.is_dir() and not inventory.exists() and _is_of_older_version(output):
+        inventory.write_text("\n".join(found.values()))
+    known = set(inventory.read_text().splitlines() if inventory.exists() else ())
+    for path, line in found.items():
+        if line not in known:
+            raise refuse(folder if folder in path.parents else path)
+
+
+def _take_inventory(output: Path) -> dict[Path, str]:
+    """A line for each file, except SQLite's index and empty log, which the audit's own read leaves."""
+    paths = [*(output / DATA).rglob("*"), *_list_logs(output)]
+    found = {path: path.lstat() for path in paths if not path.is_dir() and not path.name.endswith(("-shm", _INVENTORY))}
+    return {
+        path: f"{path.relative_to(output)} {one.st_size} {int(one.st_mtime)}"
+        for path, one in found.items()
+        if one.st_size
+    }
+
+
+def _is_of_older_version(output: Path) -> bool:
+    """Whether a replay that took no inventory has left them: the logs name its queues, and no file is newer."""
+    runs = [path.name.removeprefix("run=").encode() for path in output.glob("observations/*/run=*")]
+    logs, report = _list_logs(output), output / "report.json"
+    if not report.is_file() or b"--endpoint" in report.read_bytes():
+        return False
+    if not any(run in text for text in map(Path.read_bytes, logs) for run in runs):
+        return False
+    ended_s = max(log.stat().st_mtime for log in logs) + _CLOSING_S
+    return all(path.lstat().st_mtime <= ended_s for path in _take_inventory(output))
+
+
+def _list_logs(output: Path) -> list[Path]:
+    return sorted(path for path in output.glob("*.log") if _LOG.fullmatch(path.name))
+
+
+@contextmanager
+def _fresh_data(output: Path) -> Iterator[Path]:
+    """The empty data directory, in place of an earlier run's data and logs. Raises NoOutput."""
+    check_data(output)
+    for path in _list_logs(output):
+        path.unlink()
+    folder = output / DATA
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    return folder
+    try:
+        yield folder
+    finally:
+        (folder / _INVENTORY).write_text("\n".join(_take_inventory(output).values()))

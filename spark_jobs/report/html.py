@@ -133,6 +133,11 @@ ul{margin:.4em 0;padding-left:1.2em}li,.run{overflow-wrap:anywhere}
 header.proven{border-color:var(--proven)}header.proven h1{color:var(--proven)}
 header.violated{border-color:var(--violated)}header.violated h1{color:var(--violated)}
 header.unproven{border-color:var(--unproven)}header.unproven h1{color:var(--unproven)}
+.beside{display:flex;flex-wrap:wrap;gap:0 28px}.beside>*{flex:1 1 380px;margin-bottom:12px}
+.beside>.wide+.wide{flex-basis:520px}
+.beside p{margin:.3em 0}.beside td,.beside th{padding:3px 5px;font-size:12px}
+.pace{font:28px/1.2 system-ui;font-weight:700}
+.worse{color:var(--violated);font-weight:700}
 .source,small{color:var(--soft)}.source{margin:0}
 .violation{--severity:var(--violated)}.doubt{--severity:var(--unproven)}.allowed{--severity:var(--soft)}
 article{border:1px solid var(--edge);border-left:4px solid var(--severity);border-radius:6px;padding:10px 14px;

@@ -9,11 +9,15 @@ from datetime import UTC, datetime
 from html import escape
 from typing import Any
 
-from spark_jobs.audit import Audit
+import msgspec
+
+from spark_jobs.audit import OUTPUT_TABLES, Audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from spark_jobs.common import files
 from spark_jobs.common.arguments import lock_output
+from spark_jobs.common.ownership import claim_output
+from spark_jobs.journal.archive import INCOMING
 from spark_jobs.journal.integrity import Gap
 from spark_jobs.report.comparison import FIGURES, read_figures, render_comparison
 from spark_jobs.report.figures import name_views, to_figures
@@ -21,6 +25,7 @@ from spark_jobs.report.findings import render_findings
 from spark_jobs.report.groups import render_groups, render_pools, render_topics
 from spark_jobs.report.html import STYLE, bullets, facts, number, section, table
 from spark_jobs.report.load import describe_cut, render_jepsen, render_load
+from spark_jobs.report.performance import Answer, render_pace, render_performance
 from spark_jobs.report.summary import render_summary
 from spark_jobs.report.times import format_moment, render_spans, render_waits
 from spark_jobs.views import CLIENTS, JOURNAL, Differences, Load, Views
@@ -34,10 +39,14 @@ def remove_report(output: str) -> None:
         files.remove(files.join(output, name))
 
 
-def prepare_output(output: str, compare: str | None) -> dict[str, Any] | None:
-    """Locks `output` and removes its report. Returns the figures of `compare`, which may be those of that report."""
+def prepare_output(
+    output: str, compare: str | None, inputs: Sequence[str] = (), tables: Sequence[str] = ()
+) -> dict[str, Any] | None:
+    """Locks `output` and removes its report. Returns the figures of `compare`, which may be those of that report.
+    `tables`: those that the job writes besides the audit's. Raises NoOutput."""
     before = read_figures(compare) if compare else None
     lock_output(output)
+    claim_output(output, inputs, results=FIGURES, tables=[*OUTPUT_TABLES, *tables, "stage"], others=[PAGE, INCOMING])
     remove_report(output)
     return before
 
@@ -53,6 +62,7 @@ def write_report(
     faults_by_span: Mapping[int, int] | None = None,
     before: Mapping[str, Any] | None = None,
     load: Load | None = None,
+    answer: Answer | None = None,
 ) -> str:
     """Writes page and figures to `output`, and returns the page's path. `before`: the figures of an earlier run to
     compare with; `faults`: descriptions of injected faults, and `faults_by_span` their number, by the span's start."""
@@ -63,21 +73,32 @@ def write_report(
         "jepsen": dict(jepsen or {}),
         "faults": list(faults),
         "faults_by_span": dict(faults_by_span or {}),
+        "performance": msgspec.to_builtins(answer),
     }
     files.write(files.join(output, FIGURES), json.dumps(figures, indent=1, default=str).encode())
     page = files.join(output, PAGE)
-    files.write(page, _page(found, load, figures, before).encode(errors="replace"))
+    files.write(page, _page(found, load, figures, before, answer).encode(errors="replace"))
     return page
 
 
-def _page(found: Audit | Views, load: Load | None, figures: Mapping[str, Any], before: Mapping[str, Any] | None) -> str:
+def _page(
+    found: Audit | Views,
+    load: Load | None,
+    figures: Mapping[str, Any],
+    before: Mapping[str, Any] | None,
+    answer: Answer | None,
+) -> str:
     views, name = name_views(found), figures["view"]
     journal, state, title = views.get(JOURNAL), found.verdict.state, escape(figures["title"])
     cut = f'<p class="source">{text}</p>' if (text := describe_cut(load)) else ""
     made = f"{datetime.fromisoformat(figures['made']):%Y-%m-%d %H:%M:%S} UTC"
-    body = [
+    verdict = (
         f'<header class="{state.value}"><p class="run">{title}</p><h1>{state.value}</h1>'
-        f"<p>{_explain(state, views)}</p>{bullets(found.verdict.reasons)}{cut}</header>",
+        f"<p>{_explain(state, views)}</p>{bullets(found.verdict.reasons)}{cut}</header>"
+    )
+    body = [
+        f'<div class="beside">{verdict}{render_pace(answer)}</div>' if answer else verdict,
+        render_performance(answer, before) if answer else "",
         render_findings(views, found.differences if isinstance(found, Views) else Differences()),
         render_summary(views),
         render_comparison(views, before) if before else "",

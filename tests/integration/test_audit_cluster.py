@@ -1,5 +1,6 @@
 """The manual's recipe for a Spark cluster, from an installed wheel, on two standalone workers that lack CQS."""
 
+import json
 import os
 import shlex
 import subprocess
@@ -13,9 +14,12 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from tests import wheel
-from tests.integration.process import ROOT, until
+from tests.cassandra_server import to_flags
+from tests.integration.process import ROOT, serving, until
 from tests.integration.test_audit import write_journal
 from tests.needs import needs
+from tests.redis_server import RedisProcess
+from tests.spark.replay import mixed
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(900)]
 
@@ -81,3 +85,21 @@ def test_an_output_that_the_workers_can_not_see_is_named(cluster):
     done = cluster.run("cqs", "audit", "batch", "journal", "--master", cluster.master, "--output", "/proc/self/cwd/out")
 
     assert (done.returncode, "can't see /proc/self/cwd/out" in done.stderr) == (2, True), done.stderr[-2_000:]
+
+
+@needs("java", "mvn", "redis-server")
+def test_a_recording_of_one_server_is_replayed_on_two_nodes_from_two_executors(cluster, keyspace, tmp_path):
+    journal, folders = mixed.record(tmp_path), [tmp_path / name for name in "ab"]
+    words = ["cqs", "audit", "replay", f"--recorded={journal}", f"--master={cluster.master}", "--output=replay"]
+    with RedisProcess() as redis, ExitStack() as nodes:
+        for folder in folders:
+            own = f"--data-dir={folder}", f"--journal-node={folder.name}", "--journal=full", f"--redis={redis.url}"
+            node = nodes.enter_context(serving(*to_flags(keyspace), *own))
+            nodes.callback(node.stop)
+            words += [f"--endpoint={node.endpoint}", f"--journal={folder}/journal"]
+        done = cluster.run(*words)
+
+    assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
+    names = json.loads((cluster.folder / "replay/report.json").read_text())["performance"]["names"]
+    assert mixed.count_events([folder / "journal" for folder in folders], names) == mixed.count_events([journal])
+    assert len(list(cluster.folder.glob("replay/observations/*/*/part-*"))) == 2

@@ -73,4 +73,33 @@ def test_recorded_journal_is_played_on_a_server_of_its_own_and_proven(
     assert report == f"{output}/report.html"
     figures = json.loads((tmp_path / "audit" / "report.json").read_text())
     assert figures["jepsen"]["ok"] == 40
-    assert {row["queue"].rpartition("-")[2] for row in figures["tables"]["queues"]} == {"0", "0.fifo"}
+    assert {row["queue"] for row in figures["tables"]["queues"]} == {"orders", "payments.fifo"}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("name", "publishes", "pools"), [("eqs", 16, 0), ("quick", 0, 4)])
+def test_papers_have_their_fan_out_and_pools(shared_session, tmp_path, capsys, name, publishes, pools):
+    assert prove(capsys, "--workload", name, "--messages", "320", "--output", str(tmp_path))[0] == 320
+
+    figures = json.loads((tmp_path / "report.json").read_text())
+    assert (figures["performance"]["run"]["publishes"], len(figures["tables"]["pools"])) == (publishes, pools)
+    assert figures["totals"]["found"] == {}
+
+
+@pytest.mark.extended
+def test_one_command_gives_the_table_of_the_cqs_paper(shared_session, tmp_path, capsys):
+    assert prove(capsys, "--workload", "cqs-table", "--messages", "60", "--output", str(tmp_path))[0] == 7 * 60
+
+    rows = json.loads((tmp_path / "report.json").read_text())["performance"]["paper_table"]
+    assert [row[0] for row in rows] == ["10", "50", "75", "100", "250", "500", "1,000"]
+    assert [cell.split()[1] for cell in rows[0][1:9]] == [
+        "(97)",
+        "(95)",
+        "(1,156)",
+        "(3)",
+        "(2)",
+        "(8)",
+        "(4)",
+        "(5,252)",
+    ]
+    assert all(row[9:] == ["0", "0"] and not any(cell.startswith("0 ") for cell in row[3:9]) for row in rows)

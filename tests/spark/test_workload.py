@@ -32,9 +32,9 @@ def test_scaling_keeps_the_shape() -> None:
 
 def test_scaled_ramp_is_as_long_beside_its_sends_as_the_full_one() -> None:
     full = named("eqs")
-    small = full.scaled(1_600)
+    small = full.scaled(32_000)
 
-    assert small.total == 1_600
+    assert small.total == 32_000
     assert full.ramp_ms == 60_000
     assert small.ramp_ms / small.messages == pytest.approx(full.ramp_ms / full.messages, rel=0.01)
     assert small.sending_s < 4

@@ -15,8 +15,6 @@ from cqs.journal.files import find_files
 from cqs.pool import tenant_of
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
-from spark_jobs.journal.reader import read_journal
-from spark_jobs.replay.recorded import extract_sends
 from spark_jobs.report import write_report
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.sdk.server_process import ServerProcess
@@ -182,12 +180,6 @@ def test_report_begins_with_the_tenant_that_fared_worst(found, tmp_path):
     assert found.tables["pool_tenants"][0]["tenant"] == "starved"
     assert ">starved<" in pools and "<td>0.52</td>" in pools and "all are in pool_tenants/" in pools
     assert pools.count("<tr>") == (1 + 4) + (1 + 20)
-
-
-def test_replay_asks_for_no_longer_delay_than_sqs_allows(spark, played, tmp_path):
-    sends = extract_sends(read_journal(spark, [str(played.folder / "journal")], str(tmp_path)).events)
-
-    assert {row.delay_ms for row in sends.collect()} == {0, 9_000, 900_000}
 
 
 @pytest.mark.extended

@@ -1,160 +1,195 @@
-"""How a task sends recorded messages to a fake server, with threads that keep the order of each key."""
+"""One task of a recorded replay against a real server, its scripts and its scheduler; without Spark."""
 
-from __future__ import annotations
-
-import os
 import random
 import threading
-from collections import defaultdict
-from collections.abc import Iterator
-from queue import Queue
-from threading import Lock
-from types import SimpleNamespace
+import time
+from collections import Counter
+from contextlib import closing
+from functools import partial
 
+import msgspec
 import pytest
 
+from cqs.events import Definition
+from spark_jobs.clients.performance import Latency, Pace, Performance, judge_pace, measure_buckets
 from spark_jobs.common.errors import EndpointFailed
 from spark_jobs.replay import load_clients, recorded
+from spark_jobs.replay.caller import Caller, Replay
 from spark_jobs.replay.connection import Access
-from spark_jobs.replay.lossy_client import CallRejected
-from spark_jobs.replay.recorded import WAITING_MAX, KeyedDispatcher, RecordedSend
+from spark_jobs.replay.lossy_client import LossyClient
+from spark_jobs.replay.plan import Call, Copy, Entry, Plan, QueuePlan, TopicPlan
+from spark_jobs.replay.producer import Producer
+from spark_jobs.replay.progress import await_start, measure_quiet_s, show_progress
+from spark_jobs.replay.resources import create_resources
+from spark_jobs.replay.scheduler import Scheduler
+from spark_jobs.replay.script import Event, build_attempts
+from tests.sdk.server_process import ServerProcess
+from tests.spark.replay.stranger import refuse, serve
 
-URLS = {"1/q.fifo": ("run-0.fifo", "fifo"), "1/q": ("run-1", "standard")}
-FIFO = RecordedSend("1/q.fifo", True, "g", 100, 0, 0)
-STANDARD = RecordedSend("1/q", False, "", 100, 7_000, 0)
-
-
-class Server:
-    """Records what is sent, by queue."""
-
-    def __init__(self) -> None:
-        self.indexes: dict[str, list[int]] = defaultdict(list)
-        self.delays_s: set[int] = set()
-        self.refuses_at = -1
-        self._lock = Lock()
-
-    def send(self, url: str, body: str, content: object, group: str, dedup_id: str, delay_s: int) -> str:
-        index = int(body.split()[2])
-        with self._lock:
-            self.indexes[url].append(index)
-            self.delays_s |= {delay_s} if url == "standard" else set()
-        if index == self.refuses_at:
-            raise CallRejected("400 no such queue")
-        return "m"
-
-    def close(self) -> None: ...
+FAILED = [Event(0, "received", 30_000), Event(40, "hidden", 40)]
+TIMED_OUT = [Event(50, "received", 30_050)]
+DELETED = [Event(40_000, "received", 70_000), Event(40_100, "hidden", 100_100), Event(40_200, "deleted", 0)]
+MOVED = [Event(60, "moved", 0)]
 
 
-@pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch) -> Server:
-    server = Server()
-    monkeypatch.setattr(load_clients, "LossyClient", lambda *_: server)
-    monkeypatch.setattr(load_clients, "RETRY_S", 0.0)
-    return server
+@pytest.mark.parametrize(
+    ("events", "receives_max", "speed", "attempts"),
+    [
+        (FAILED + TIMED_OUT + DELETED, 0, 2, [[(20, "h", 0)], [], [(50, "h", 30_000), (100, "d", 0)]]),
+        (FAILED + TIMED_OUT + DELETED, 0, 0, [[(0, "h", 0)], [(0, "h", 0)], [(0, "d", 0)]]),
+        (FAILED + TIMED_OUT, 0, 1, [[(40, "h", 0)]]),
+        (FAILED + MOVED, 1, 1, [[(40, "h", 0)]]),
+        (TIMED_OUT + MOVED, 9, 1, [[(10, "m", 0)]]),
+        (TIMED_OUT + MOVED, 0, 1, [[(10, "d", 0)]]),
+        ([Event(0, "received", 5_000), *TIMED_OUT], 0, 1, [[(0, "h", 5_000), (50, "h", 0)]]),
+        (DELETED[1:], 0, 1, []),
+    ],
+)
+def test_events_become_attempts(events, receives_max, speed, attempts):
+    assert build_attempts(events, 30_000, receives_max, speed) == attempts
 
 
-def sent(rows: Iterator[RecordedSend], speed: float = 0.0) -> int:
-    """Returns how many sends arrived."""
-    return sum(
-        len(batch) for batch in recorded._send_rows(rows, URLS, ["http://127.0.0.1:1"], "run", 0.0, speed, Access())
-    )
+def play(replay, calls):
+    with show_progress(lambda _: None) as address:
+        start_s, quiet_s = await_start(address, "all", 0, 1), partial(measure_quiet_s, address, 0)
+        batches = recorded.play_task(replay, "r", calls, replay.plan.queues.values(), start_s, quiet_s)
+        return [one for batch in batches for one in batch]
 
 
-def test_group_is_sent_in_its_order_and_everything_once(server: Server) -> None:
-    assert sent(FIFO if number % 2 else STANDARD for number in range(400)) == 400
+@pytest.mark.slow
+@pytest.mark.parametrize("is_query", [False, True])
+def test_a_task_repeats_batches_publishes_failures_and_dead_letters(tmp_path, is_query):
+    queues = {name: QueuePlan(Definition(name), is_consumed=name != "1/dead") for name in ("1/a", "1/b.fifo", "1/dead")}
+    queues["1/a"].dead_letter_queue, queues["1/a"].receives_max = "1/dead", 2
+    topics = {"t.fifo": TopicPlan(["1/a", "1/b.fifo"], {"1/a"}, {"1/b.fifo"})}
+    plan, a, b = Plan(queues, topics, frozenset({"DeleteMessageBatch"})), Copy("1/a", 0), Copy("1/b.fifo", 0)
+    calls = [
+        Call(0, [Entry(0, 300, [Copy("1/a", 0, FAILED + DELETED)]), Entry(1, 9, [Copy("1/a", 1_000)])], is_batch=True),
+        Call(1, [Entry(2, 300, [Copy("1/a", 0, FAILED + FAILED + MOVED)])]),
+        Call(2, [Entry(3, 1 << 19, [a]), Entry(4, 1 << 19, [a])], is_batch=True),
+        Call(3, [Entry(5, 1 << 20, [a])]),
+        Call(4, [Entry(6, 300, [a, b], group="p"), Entry(7, 300, [b], group="p")], "t.fifo", is_batch=True),
+        *(Call(5, [Entry(index, 300, [b], group="g")], key="g") for index in range(10, 30)),
+        Call(6, [Entry(10, 300, [b], group="g", first_ms=5)], key="g"),
+    ]
+    server, access = ServerProcess(tmp_path), Access(is_query=is_query)
+    server.start()
+    try:
+        with closing(LossyClient(server.url, "driver", random.Random(1), access=access)) as client:
+            create_resources(client, plan, "run", 1)
+        seen = play(Replay("run", plan, [server.url], access), calls)
+    finally:
+        server.stop()
 
-    assert server.indexes["fifo"] == list(range(1, 400, 2))
-    assert sorted(server.indexes["standard"]) == list(range(0, 400, 2))
+    received = [one.index for one in seen if (one.event, one.outcome) == ("receive", "ok") and one.is_intact]
+    assert Counter(received) == Counter([0, 0, 1, 2, 2, 3, 4, 5, 6, 6, 7, *range(10, 30)])
+    assert [index for index in received if index >= 10] == list(range(10, 30))
+    assert [(one.queue, one.index) for one in seen if one.outcome == "dead letter"] == [("run-2", 2)]
+    assert ({one.outcome for one in seen}, plan.notes) == ({"ok", "empty", "dead letter"}, [])
+    assert {one.action for one in seen if one.event == "delete"} == {"DeleteMessageBatch"}
+    assert all(0 < one.due_us <= one.began_us for one in seen if one.event == "send")
 
 
-@pytest.mark.parametrize(("speed", "delay_s"), [(0.0, 0), (1.0, 7), (2.0, 4)])
-def test_delay_goes_with_the_speed(server: Server, speed: float, delay_s: int) -> None:
-    sent(iter([STANDARD, FIFO]), speed)
+@pytest.mark.slow
+def test_fifo_pops_do_not_overlap_and_a_dead_letter_is_told_from_a_copy(tmp_path):
+    queues = {name: QueuePlan(Definition(name), is_consumed=True) for name in ("1/a", "1/dead")}
+    queues["1/a"].dead_letter_queue, queues["1/a"].receives_max = "1/dead", 1
+    queues["1/b.fifo"] = QueuePlan(Definition("1/b.fifo", tags={"cqs:delivery": "single"}), is_consumed=True)
+    plan = Plan(queues, {"t": TopicPlan(["1/a", "1/dead"])})
+    calls = [Call(0, [Entry(0, 300, [Copy("1/a", 0, FAILED + MOVED), Copy("1/dead", 0)])], "t")]
+    calls += [Call(0, [Entry(index, 300, [Copy("1/b.fifo", 0)], group="g")], key="g") for index in range(1, 40)]
+    server = ServerProcess(tmp_path)
+    server.start()
+    try:
+        with closing(LossyClient(server.url, "driver", random.Random(1))) as client:
+            create_resources(client, plan, "run", 1)
+        seen = play(Replay("run", plan, [server.url], Access()), calls)
+    finally:
+        server.stop()
 
-    assert server.delays_s == {delay_s}
+    received = [one for one in seen if one.event == "receive" and one.outcome != "empty"]
+    assert sorted(one.outcome for one in received if one.queue == "run-1") == ["dead letter", "ok"]
+    assert [(one.index, one.hidden_ms) for one in received if one.index] == [(index, 0) for index in range(1, 40)]
 
 
-def test_rows_that_can_not_be_read_end_the_task(server: Server) -> None:
-    def rows() -> Iterator[RecordedSend]:
-        yield FIFO
+@pytest.mark.parametrize(("delay_ms", "speed", "delay_s"), [(7_000, 0, 0), (7_000, 2, 4), (86_400_000, 1, 900)])
+def test_a_delay_goes_with_the_speed_and_is_no_longer_than_sqs_allows(delay_ms, speed, delay_s):
+    replay = Replay("run", Plan({"1/a": QueuePlan(Definition("1/a"))}), [], Access(), speed)
+    call = Call(0, [Entry(0, 100, [Copy("1/a", delay_ms)])])
+
+    [(_, _, [item])] = Producer(Caller(replay, print), None, 0)._list_requests(call)
+
+    assert item.members.get("DelaySeconds", 0) == delay_s
+
+
+def test_refusals_and_unreadable_calls_end_the_task(monkeypatch):
+    def read_calls():
         raise OSError("the disk is gone")
+        yield
 
-    with pytest.raises(OSError, match="the disk is gone"):
-        sent(rows())
-
-
-def test_pause_without_end_ends_the_task(server: Server) -> None:
-    with pytest.raises(OverflowError):
-        sent(iter([RecordedSend("1/q", False, "", 100, 0, 1 << 62)]), 1.0)
-
-
-def test_queue_that_refuses_ends_the_task(server: Server) -> None:
-    server.refuses_at = 3
-
-    with pytest.raises(EndpointFailed, match="refused a send 50 times: 400 no such queue"):
-        sent(FIFO for _ in range(20))
+    monkeypatch.setattr(load_clients, "RETRY_S", 0)
+    with serve(lambda *_: refuse("AccessDenied")) as url:
+        replay = Replay("run", Plan({"1/a": QueuePlan(Definition("1/a"))}), [url], Access())
+        with pytest.raises(EndpointFailed, match="keeps failing SendMessage: 400 AccessDenied"):
+            play(replay, [Call(0, [Entry(0, 100, [Copy("1/a", 0)])])])
+        with pytest.raises(OSError, match="the disk is gone"):
+            play(replay, read_calls())
 
 
-def test_sends_are_due_as_they_were_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
-    now_s, slept_s = 100.0, list[float]()
-    monkeypatch.setattr(recorded, "time", SimpleNamespace(time=lambda: now_s, sleep=slept_s.append))
-    rows = [RecordedSend("orders", False, "", 10, 0, offset_ms) for offset_ms in (0, 500, 2_000)]
+def test_a_job_that_waits_holds_up_only_those_of_its_key():
+    gate, done = threading.Event(), []
+    with closing(Scheduler(4)) as scheduler:
+        scheduler.start(gate.wait, "a")
+        for number in range(50):
+            scheduler.start(partial(done.append, number), "a")
+        scheduler.start_at(0, lambda: done.append("other") or gate.set())
+        while scheduler.pending:
+            time.sleep(0.01)
 
-    for speed in (2, 1, 0):
-        assert list(recorded._paced(iter(rows), now_s + 3, speed)) == list(enumerate(rows))
-
-    assert slept_s == [3, 3.25, 4, 3, 3.5, 5, 3, 3, 3]
-
-
-def test_large_queue_gets_receivers_by_its_share_and_its_groups():
-    queues = [(9_000, 32), (900, 32), (100, 32), (9_000, 5), (9_000, 1)]
-
-    assert [recorded._count_receivers(messages, 10_000, 32, groups) for messages, groups in queues] == [29, 3, 2, 5, 2]
+    assert done == ["other", *range(50)]
 
 
-THREADS = 8
+def test_the_schedule_begins_with_the_last_task_and_ends_when_none_is_busy():
+    with show_progress(lambda _: None) as address:
+        first = threading.Thread(target=await_start, args=(address, "all", 0, 2))
+        first.start()
+        first.join(0.2)
+        assert first.is_alive()
+        await_start(address, "all", 1, 2)
+        first.join()
+        told = [(0, False), (0, False), (1, False), (0, False), (1, True), (0, False)]
+        assert [measure_quiet_s(address, *one) > 0 for one in told] == [False, False, False, True, False, False]
 
 
-def worked(pieces: list[tuple[str | None, int]], yields_max: int = 1) -> dict[str | None, list[int]]:
-    """Returns the numbers of each key in the order in which threads finished them."""
-    waiting: Queue[tuple[str | None, int] | None] = Queue(THREADS)
-    turns = KeyedDispatcher(waiting, lambda piece: piece[0])
-    ended: dict[str | None, list[int]] = defaultdict(list)
+def test_each_queue_has_tasks_by_its_share():
+    queues = {str(at): QueuePlan(Definition(""), count, number=at) for at, count in enumerate((900, 100, 0))}
+    replay = Replay("run", Plan(queues), [], Access())
 
-    def work() -> None:
-        rng = random.Random(1)
-        for key, number in turns.pieces():
-            for _ in range(rng.randrange(yields_max)):
-                os.sched_yield()
-            ended[key].append(number)
+    assigned = Counter(one.number for task in range(4) for one in recorded.assign_queues(replay, task, 4))
 
-    threads = [threading.Thread(target=work, daemon=True) for _ in range(THREADS)]
-    for thread in threads:
-        thread.start()
-    for piece in [*pieces, *[None] * THREADS]:
-        waiting.put(piece)
-    for thread in threads:
-        thread.join(90)
-    return ended
+    assert assigned == {0: 4, 1: 1, 2: 1}
 
 
-def test_pieces_of_a_key_keep_their_order_beside_others() -> None:
-    ended = worked([("abc"[number % 3], number) for number in range(150)] + [(None, 150)], yields_max=20)
+@pytest.mark.parametrize(
+    ("changes", "pace"),
+    [
+        ({}, Pace.KEPT),
+        ({"late_p99_ms": 5_000, "lag_p99_ms": 300}, Pace.SERVER),
+        ({"late_p99_ms": 5_000, "lag_p99_ms": 4_000}, Pace.GENERATOR),
+        ({"wait_p99_ms": 18_000}, Pace.SERVER),
+        ({"wait_p99_ms": None}, Pace.SERVER),
+        ({"actions": {"DeleteMessage": Latency(1_000, 1, 20_000)}}, Pace.SERVER),
+        ({"errors": 20}, Pace.SERVER),
+        ({"planned_s": None}, Pace.NONE),
+    ],
+)
+def test_who_fell_behind(changes, pace):
+    usual = Performance(**dict.fromkeys(Performance.__struct_fields__, 1) | {"actions": {"a": Latency(1_000, 1, 1)}})
 
-    assert [len(ended[key]) for key in ("a", "b", "c", None)] == [50, 50, 50, 1]
-    assert all(numbers == sorted(numbers) for numbers in ended.values())
+    assert judge_pace(msgspec.structs.replace(usual, **changes), usual, 1)[0] is pace
 
 
-def test_more_pieces_of_one_key_than_may_wait_are_all_worked_on() -> None:
-    count = 3 * WAITING_MAX
+def test_a_recorded_percentile_is_the_bound_of_its_bucket():
+    rows = [{"action": "a", "bound_ms": bound, "calls": calls} for bound, calls in ((50, 2), (1, 49), (5, 49))]
 
-    assert worked([("a", number) for number in range(count)])["a"] == list(range(count))
-
-
-def test_pieces_without_a_key_wait_for_nobody() -> None:
-    waiting: Queue[int | None] = Queue()
-    for number in (1, 2):
-        waiting.put(number)
-    turns = KeyedDispatcher(waiting, lambda _: None)
-
-    assert (next(turns.pieces()), next(turns.pieces())) == (1, 2)
+    assert measure_buckets(rows) == {"a": Latency(100, 5, 50)}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sqlite3
-import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
@@ -19,10 +18,13 @@ from spark_jobs.checks.verdict import State
 from spark_jobs.common.errors import NoStore
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure
 from spark_jobs.journal.reader import read_journal
+from spark_jobs.replay.caller import Replay
 from spark_jobs.replay.client_checks import check_total_queue
-from spark_jobs.replay.driver import plan_clients, replay, run_in_tasks
+from spark_jobs.replay.connection import Access
+from spark_jobs.replay.driver import plan_clients, read_observations, replay, run_in_tasks
 from spark_jobs.replay.progress import show_progress
-from spark_jobs.replay.recorded import START_S, _in_order, extract_sends, replay_recorded
+from spark_jobs.replay.recorded import replay_recorded, sort_calls
+from spark_jobs.replay.recording import Selection, read_recording
 from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.workload import Workload
 from tests.sdk.server_process import ServerProcess
@@ -80,23 +82,26 @@ def test_task_that_runs_again_makes_no_call(spark):
 
 @pytest.mark.extended
 def test_one_recorded_queue_is_spread_over_tasks_and_a_fifo_group_is_not(spark):
-    columns = ("id % 2 = 0 AS is_fifo", "string(id % 2) AS queue", "string(IF(id % 2 = 0, id % 40, 0)) AS tenant")
-    sends = spark.range(600).selectExpr(*columns, "600 - id AS offset_ms", "struct(id) AS place")
+    columns = "if(id % 2 = 0, string(id % 40), '') AS key", "600 - id AS offset_ms", "struct(id) AS place"
+    calls = spark.range(600).selectExpr(*columns).selectExpr("*", "struct(key, offset_ms) AS call")
 
-    ordered = _in_order(sends, 3)
-    rows = ordered.selectExpr("*", "spark_partition_id() AS task").collect()
+    ordered = sort_calls(calls, 3)
+    rows = ordered.selectExpr("call.*", "call.key != '' AS is_fifo", "spark_partition_id() AS task").collect()
     ordered.unpersist()
 
     for is_fifo in (False, True):
         assert {row.task for row in rows if row.is_fifo == is_fifo} == {0, 1, 2}
-    assert len({(row.tenant, row.task) for row in rows if row.is_fifo}) == 20
+    assert len({(row.key, row.task) for row in rows if row.is_fifo}) == 20
     assert rows == sorted(rows, key=lambda row: (row.task, row.offset_ms))
 
 
-def recorded(spark: SparkSession, tmp_path: Path, golden: Golden) -> DataFrame:
-    """Returns the sends of its journal."""
+def play_twice_as_fast(spark, tmp_path, golden, server, run) -> DataFrame:
+    """Returns the observations."""
     golden.close()
-    return extract_sends(read_journal(spark, [str(tmp_path / "journal")], str(tmp_path / "stage")).events)
+    stage, output = str(tmp_path / "stage"), (tmp_path / "observations").as_uri()
+    found = read_recording(read_journal(spark, [str(tmp_path / "journal")], stage), Selection(), stage, "")
+    replay_recorded(found.calls, Replay(run, found.plan, [server.url], Access(), 2), output, lambda _: None)
+    return read_observations(spark, output, run).cache()
 
 
 @pytest.mark.extended
@@ -105,19 +110,15 @@ def test_recorded_journal_is_played_again_as_it_was(spark: SparkSession, tmp_pat
     golden.send(golden.queue("orders"), 20, group="tenant-a")
     golden.tick(2_000)
     golden.send(golden.queue("payments.fifo"), 10, group="g")
-    sends = recorded(spark, tmp_path, golden)
-    begun_s = time.time()
 
-    observations = replay_recorded(
-        spark, sends, (server.url,), "again", (tmp_path / "observations").as_uri(), speed=2, tell=lambda _: None
-    ).cache()
+    observations = play_twice_as_fast(spark, tmp_path, golden, server, "again")
 
     seen = check_total_queue(observations)
     assert (seen["attempts"], seen["ok"], seen["lost"], seen["unexpected"]) == (30, 30, 0, 0)
     sent = observations.where("event = 'send'")
-    assert {row["queue"] for row in sent.collect()} == {"again-0-0", "again-1-0.fifo"}
-    late = sent.where("queue = 'again-1-0.fifo'").agg({"at_ms": "min"}).collect()[0][0]
-    assert late / 1_000 - begun_s >= START_S + 0.9  # at twice its speed; a slow machine may be later
+    assert {row["queue"] for row in sent.collect()} == {"again-0", "again-1.fifo"}
+    first, late = (sent.where(f"queue = '{name}'").collect() for name in ("again-0", "again-1.fifo"))
+    assert min(row.began_us for row in late) - min(row.due_us for row in first) >= 900_000
 
 
 @pytest.mark.extended
@@ -128,17 +129,15 @@ def test_recorded_order_delays_and_accounts_are_kept(
     fifo, one = golden.queue("q.fifo"), golden.queue("jobs")
     other = msgspec.structs.replace(golden.queue("jobs"), account="2" * 12)
     ordered = [golden.message(fifo, "ab"[number % 2]) for number in range(80)]
+    ordered = [msgspec.structs.replace(one, body="x" * (200 + place)) for place, one in enumerate(ordered)]
     golden.journals[1].sent(fifo, ordered[40:])
     golden.tick(5)
     golden.journals[0].sent(fifo, ordered[:40])
     golden.send(other, 3)
     late = golden.message(one)
     golden.node.sent(one, [msgspec.structs.replace(late, body="x" * 1_048_576, visible_ms=late.sent_ms + 4_000)])
-    sends = recorded(spark, tmp_path, golden)
 
-    observations = replay_recorded(
-        spark, sends, (server.url,), "kept", str(tmp_path / "observations"), speed=2, tell=lambda _: None
-    ).cache()
+    observations = play_twice_as_fast(spark, tmp_path, golden, server, "kept")
     server.stop()
 
     seen = check_total_queue(observations)
@@ -146,8 +145,8 @@ def test_recorded_order_delays_and_accounts_are_kept(
     played = read_journal(spark, [str(tmp_path / "data" / "journal")], str(tmp_path / "played")).events
     sent = played.where("event = 'sent'").orderBy("sequence").collect()
     for group in "ab":
-        indexes = [row["index"] for row in sent if row["tenant"] == group]
-        assert indexes == sorted(indexes) and len(indexes) == 40
+        sizes = [row["bytes"] for row in sent if row["tenant"] == group]
+        assert sizes == sorted(set(sizes)) and len(sizes) == 40
     queues = Counter(row["queue"] for row in sent if not row["is_fifo"])
     assert sorted(queues.values()) == [1, 3]
     (delayed,) = [row for row in sent if row["visible_ms"]]

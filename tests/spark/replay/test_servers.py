@@ -15,8 +15,9 @@ from spark_jobs.stores.cassandra import Keyspace
 def output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(servers, "_run", lambda *_: None)
     monkeypatch.setattr(servers, "_serving", lambda *_: nullcontext("http://127.0.0.1:1"))
-    for name in ("server.log", "node-1.log", "node-12.log", "node-notes.log"):
-        (tmp_path / name).write_text("earlier")
+    with servers.run_server(tmp_path):
+        for name in ("server.log", "node-1.log", "node-12.log", "node-notes.log"):
+            (tmp_path / name).write_text("earlier")
     return tmp_path
 
 

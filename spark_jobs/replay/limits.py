@@ -1,0 +1,38 @@
+"""The options that make a replay fail for how the server performed."""
+
+from __future__ import annotations
+
+import argparse
+
+from spark_jobs.clients.performance import Pace, Performance
+from spark_jobs.common.arguments import count
+
+EXIT_CODE = 4
+_LIMITS = {
+    "min_rate": ("rate", "the messages sent a second"),
+    "max_errors": ("errors", "the failed calls"),
+    "max_backlog": ("backlog", "the messages that wait at one time"),
+    "max_p99_ms": ("slowest_p99_ms", "the p99 latency of each action but the receive"),
+    "max_wait_ms": ("wait_p99_ms", "the p99 time from send to receive"),
+}
+
+
+def add_limit_arguments(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("limits", f"A run that is proven but breaks a limit exits with {EXIT_CODE}.")
+    group.add_argument("--must-keep-up", action="store_true", help="neither server nor generator may fall behind")
+    for name, (_, text) in _LIMITS.items():
+        group.add_argument(_to_flag(name), type=count, metavar="N", help=f"limit of {text}")
+
+
+def list_broken_limits(options: argparse.Namespace, run: Performance, pace: Pace) -> list[str]:
+    """A figure that the run could not measure breaks its limit."""
+    broken = [f"--must-keep-up: {pace}"] if options.must_keep_up and pace is not Pace.KEPT else []
+    for name, (figure, _) in _LIMITS.items():
+        limit, value = getattr(options, name), getattr(run, figure)
+        if limit is not None and (value is None or (value < limit if name.startswith("min") else value > limit)):
+            broken.append(f"{_to_flag(name)} {limit}: it was {'not measured' if value is None else f'{value:,.1f}'}")
+    return broken
+
+
+def _to_flag(name: str) -> str:
+    return "--" + name.replace("_", "-")

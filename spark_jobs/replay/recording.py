@@ -1,0 +1,333 @@
+"""Turns a part of a journal into the plan of a replay, and measures what was recorded.
+
+    sends + their later events ─► messages ─┬─ sent directly ──────────┬─► entries, and their repeats ─► calls
+                                            └─ copies, by publish ─────┘
+
+Only figures of queues and topics come to the driver.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import msgspec
+from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as F
+
+from cqs.events import DEFINITION_REPEAT_MS, DUPLICATE, Definition, EventName
+from cqs.limits import DELAY_S_MAX, TOPIC_MESSAGE_SIZE_DEFAULT
+from cqs.topic import INTERNAL_ACCOUNTS, WEBHOOK_ACCOUNT
+from cqs.util.plural import counted
+from spark_jobs.clients.performance import Performance, measure_buckets, select_flow
+from spark_jobs.common.errors import JobError, NoJournal
+from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all
+from spark_jobs.journal.archive import connect, copy_files, describe_unreadable, is_archive
+from spark_jobs.journal.pruning import TimeRange
+from spark_jobs.journal.reader import Journal, read_journal, select_alive
+from spark_jobs.journal.recent import list_keys
+from spark_jobs.journal.tables import IS_RECEIVE, TIME_MS, event_in, sent_at_ms
+from spark_jobs.replay.plan import Plan, QueuePlan, TopicPlan
+from spark_jobs.stores.live import now_ms
+
+EVENTS_MAX = 2_000
+"""Of one message, whose body has to hold them."""
+_BEAT_MS = 10_000
+_COPY = "struct(queue, delay_ms, events)"
+_CALLS = "array<struct<action string, failed long, buckets array<array<double>>>>"
+_NOT_REPEATED = {
+    EventName.PURGED: ("purge is", "purges are"),
+    EventName.QUEUE_DELETED: ("deletion of a queue is", "deletions of queues are"),
+    EventName.EXPIRED: ("expiry is", "expiries are"),
+}
+Rows = dict[str, list[dict[str, Any]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """A part of a journal. `patterns` are of queues' names, with * and ?; none = all."""
+
+    since_ms: int = 0
+    until_ms: int = 1 << 62
+    patterns: Sequence[str] = ()
+
+    def matches(self, name: str) -> Column:
+        parts = [re.escape(one).replace(r"\*", ".*").replace(r"\?", ".") for one in self.patterns]
+        return F.expr(name).rlike(f"^({'|'.join(parts) or '.*'})$")
+
+
+@dataclass(frozen=True, slots=True)
+class Recording:
+    """`calls`: `offset_ms`, `key`, `place` (the order within a millisecond) and `call`, a `plan.Call` as JSON."""
+
+    plan: Plan
+    calls: DataFrame
+    performance: Performance
+
+
+def read_source(spark: SparkSession, folders: Sequence[str], part: Selection, stage: str) -> Journal:
+    """The files that may have the part, of directories or a `journal_url`; servers may be running. Raises JobError."""
+    until_ms = None if part.until_ms == Selection().until_ms else part.until_ms + _BEAT_MS
+    reach = TimeRange(max(0, part.since_ms - DEFINITION_REPEAT_MS - _BEAT_MS), until_ms)
+    sources = [f"{stage}/copies" if is_archive(folder) else folder for folder in folders]
+    for url in set(folders) - set(sources):
+        try:
+            if not (keys := list_keys(archive := connect(url), reach, now_ms())):
+                raise NoJournal(f"No journal files of the chosen time in {url}: there is nothing to replay.")
+            copy_files(archive, keys, f"{stage}/copies")
+        except OSError as error:
+            raise JobError(describe_unreadable(url, error)) from error
+    return read_journal(spark, sources, stage, reach)
+
+
+def read_recording(journal: Journal, part: Selection, stage: str, source: str) -> Recording:
+    """`stage` is a directory for intermediate files. Raises NoJournal, which names `source`, if nothing was sent."""
+    is_within = F.col("at_ms").between(part.since_ms, part.until_ms)
+    events = journal.events.where(is_within & part.matches("queue") & ~F.col("account").isin(*INTERNAL_ACCOUNTS))
+    events = materialize(events.withColumn("queue", F.expr("concat(account, '/', queue)")), f"{stage}/events")
+    if events.where(event_in(EventName.SENT)).isEmpty():
+        chosen = "" if part == Selection() else " in the chosen time and queues"
+        raise NoJournal(f"No message was sent{chosen} according to {source}: there is nothing to replay.")
+    publishes = events.limit(0)
+    if journal.publishes is not None:
+        publishes = materialize(journal.publishes.where(is_within), f"{stage}/publishes")
+    alive = select_alive(journal).select("at_ms", "message_id", "batch_size", "definition", "calls")
+    alive = materialize(alive, f"{stage}/alive")
+    messages = materialize(_select_messages(events, publishes, alive), f"{stage}/messages")
+    firsts = materialize(_select_entries(messages, publishes, part), f"{stage}/firsts")
+    entries = materialize(_add_repeats(firsts, events, publishes), f"{stage}/entries")
+    rows = collect_all(**_select_figures(events, publishes, alive, messages, entries, part))
+    performance = _measure(rows)
+    plan = Plan(_plan_queues(rows), _plan_topics(rows), frozenset(performance.actions))
+    plan.notes += _list_lacks(journal, rows)
+    return Recording(plan, _group_calls(entries, rows["entries"][0]["first_ms"]), performance)
+
+
+def _select_messages(events: DataFrame, publishes: DataFrame, alive: DataFrame) -> DataFrame:
+    """No send of a FIFO group is earlier than its predecessor, whatever the clocks of the nodes that logged them."""
+    later = event_in(EventName.HIDDEN, EventName.DELETED, EventName.MOVED)
+    step = f"struct({TIME_MS} AS time_ms, NOT {IS_RECEIVE} AS is_later, number, event, hidden_until_ms, receive_number)"
+    histories = aggregate(
+        events.where(f"{IS_RECEIVE} OR {later} OR {event_in(EventName.GIVEN_BACK)}"),
+        ["address"],
+        f"sort_array(collect_list({step})) AS steps",
+        f"collect_list(if({event_in(EventName.GIVEN_BACK)}, receive_number, NULL)) AS released",
+        "max(nullif(to_queue, '')) AS to_queue",
+    ).withColumn("steps", F.expr("filter(steps, s -> NOT array_contains(released, s.receive_number))"))
+    batches = aggregate(alive.where("batch_size > 0"), ["message_id"], "max(batch_size) AS size")
+    copies = aggregate(publishes, ["address"], "min(publish_id) AS publish_id")
+    sent = (
+        events.where(event_in(EventName.SENT))
+        .drop("to_queue", "publish_id")
+        .join(histories, "address", "left")
+        .join(batches.withColumnRenamed("message_id", "address"), "address", "left")
+        .join(copies, "address", "left")
+    )
+    commit = "PARTITION BY incarnation, uid, sent_ms ORDER BY number"
+    group = "PARTITION BY uid, generation, if(is_fifo, tenant, address) ORDER BY sequence"
+    sent = sent.selectExpr(
+        "*",
+        f"last(if(size > 0, struct(address, number + size AS after), NULL), true) OVER ({commit}) AS opened",
+        f"max(at_ms) OVER ({group}) AS due_ms",
+        f"filter(steps, s -> s.{IS_RECEIVE}) AS receives",
+    )
+    narrow = "struct(s.time_ms, s.event, s.hidden_until_ms AS until_ms)"
+    return sent.selectExpr(
+        *("address", "queue", "is_fifo", "is_pool", "is_single_delivery", "tenant", "bytes", "attribute_bytes"),
+        *("sequence", "number", "publish_id", "to_queue", "due_ms"),
+        "greatest(visible_ms - sent_ms, 0) AS delay_ms",
+        "if(number < opened.after, opened.address, '') AS batch",
+        f"transform(slice(steps, 1, {EVENTS_MAX}), s -> {narrow}) AS events",
+        "greatest(size(receives), 0) AS deliveries",
+        "greatest(sent_ms, visible_ms) AS ready_ms",
+        "get(receives, 0).time_ms AS received_ms",
+    )
+
+
+def _select_entries(messages: DataFrame, publishes: DataFrame, part: Selection) -> DataFrame:
+    """A journal of 0.5.0 has the size and the group only of a publish's copies."""
+    direct = messages.where("publish_id IS NULL").selectExpr(
+        *("address AS id", "'' AS topic", "due_ms", "bytes", "attribute_bytes", "tenant", "batch", "sequence"),
+        *("number", f"array({_COPY}) AS copies", "if(is_fifo, concat(queue, ' ', tenant), '') AS key"),
+    )
+    copies = aggregate(
+        messages.where("publish_id IS NOT NULL"),
+        ["publish_id"],
+        f"collect_list({_COPY}) AS copies",
+        "collect_list(struct(queue, bytes)) AS sizes",
+        "min(bytes) AS least_bytes",
+        "max(tenant) AS its_tenant",
+    )
+    own = aggregate(
+        publishes.where(f"outcome != '{DUPLICATE}'"),
+        ["publish_id", "topic"],
+        *[f"max({name}) AS {name}" for name in ("bytes", "attribute_bytes", "tenant", "message_id")],
+        *("min(at_ms) AS due_ms", "min(number) AS number"),
+    )
+    is_new = F.expr(f"{sent_at_ms('publish_id')} >= {part.since_ms}")  # A webhook's retries may be of older ones.
+    is_chosen = F.col("copies").isNotNull() | (is_new & part.matches("substring_index(topic, ':', -1)"))
+    published = own.join(copies, "publish_id", "left").where(is_chosen)
+    published = published.withColumn("tenant", F.expr("coalesce(nullif(tenant, ''), its_tenant, '')")).selectExpr(
+        *("publish_id AS id", "topic", "due_ms", "attribute_bytes", "tenant", "message_id AS batch", "number"),
+        *("0L AS sequence", "coalesce(copies, array()) AS copies", "sizes"),
+        "coalesce(nullif(bytes, 0), least_bytes, 1) AS bytes",
+        "if(endswith(topic, '.fifo'), concat(topic, ' ', tenant), '') AS key",
+    )
+    return union_all(direct, published).withColumn("index", F.monotonically_increasing_id())
+
+
+def _add_repeats(firsts: DataFrame, events: DataFrame, publishes: DataFrame) -> DataFrame:
+    repeats = union_all(
+        events.where(event_in(EventName.DEDUPLICATED)).selectExpr("address AS id", "at_ms"),
+        publishes.where(f"outcome = '{DUPLICATE}'").selectExpr("publish_id AS id", "at_ms"),
+    )
+    rows = firsts.join(aggregate(repeats, ["id"], "collect_list(at_ms) AS times"), "id", "left")
+    rows = rows.selectExpr("*", "posexplode(concat(array(due_ms), coalesce(times, array()))) AS (turn, again_ms)")
+    changed = {
+        "is_repeated": "times IS NOT NULL",
+        "first_ms": "if(turn > 0, due_ms, NULL)",
+        "due_ms": "if(turn > 0, greatest(again_ms, due_ms + 1), due_ms)",
+        "batch": "if(turn > 0, '', batch)",
+    }
+    return rows.withColumns({name: F.expr(value) for name, value in changed.items()}).drop("times")
+
+
+def _group_calls(entries: DataFrame, first_ms: int) -> DataFrame:
+    fields = f"index, bytes, attribute_bytes, tenant AS `group`, is_repeated, first_ms - {first_ms} AS first_ms, copies"
+    calls = aggregate(
+        entries.withColumn("id", F.expr("coalesce(nullif(batch, ''), id)")),
+        ["id", "turn", "topic"],
+        f"max(due_ms) - {first_ms} AS offset_ms",
+        f"sort_array(collect_list(struct(sequence, number, {fields}))) AS entries",
+        *("max(batch != '') AS is_batch", "min(key) AS key", "min(struct(sequence, number, index)) AS place"),
+    )
+    call = "to_json(struct(offset_ms, entries, topic, is_batch, key), map('ignoreNullFields', 'true')) AS call"
+    return calls.selectExpr("offset_ms", "key", "place", call)
+
+
+def _select_figures(
+    events: DataFrame, publishes: DataFrame, alive: DataFrame, messages: DataFrame, entries: DataFrame, part: Selection
+) -> dict[str, DataFrame]:
+    receives = aggregate(
+        events.where(f"{IS_RECEIVE} OR {event_in(EventName.RECEIVED_NOTHING)}"),
+        ["queue"],
+        f"mode(if({IS_RECEIVE} AND NOT is_pop, bigint(round(hidden_until_ms - received_ms, -3)), NULL)) AS lease_ms",
+        f"max(if({IS_RECEIVE}, number - call + 1, NULL)) AS receive_max",
+    )
+    defined = alive.where("definition != ''").selectExpr("*", "get_json_object(definition, '$.queue') AS queue")
+    nearest = f"max_by(definition, if(at_ms <= {part.until_ms + _BEAT_MS}, at_ms, -at_ms)) AS definition"
+    calls = alive.where(f"calls != '' AND at_ms BETWEEN {part.since_ms} AND {part.until_ms + _BEAT_MS}")
+    calls = calls.selectExpr(f"inline(from_json(calls, '{_CALLS}'))").selectExpr("*", "posexplode(buckets)")
+    published = entries.where("topic != '' AND turn = 0")
+    return {
+        **select_flow(messages.join(receives, "queue", "left_semi")),
+        "receives": receives,
+        "definitions": aggregate(defined, ["queue"], nearest),
+        "queues": aggregate(
+            messages,
+            ["queue"],
+            *("count(*) AS messages", "sum(greatest(deliveries - 1, 0)) AS again", "count(to_queue) AS moved"),
+            *[f"max({name}) AS {name}" for name in ("is_pool", "is_single_delivery", "to_queue", "deliveries")],
+            f"count_if(delay_ms > {DELAY_S_MAX * 1_000}) AS far",
+            "min(delay_ms) AS delay_ms",
+        ),
+        "entries": entries.selectExpr(
+            *("min(due_ms) AS first_ms", "max(due_ms) AS last_ms", "count_if(turn > 0) AS repeats"),
+            f"count_if(topic != '' AND bytes + attribute_bytes > {TOPIC_MESSAGE_SIZE_DEFAULT}) AS large",
+        ),
+        "topics": aggregate(published, ["topic"], "count(*) AS publishes"),
+        "subscriptions": aggregate(
+            published.selectExpr("topic", "bytes AS own", "inline(sizes)"),
+            ["topic", "queue"],
+            *("count(*) AS copies", "max(bytes > own) AS is_wrapped"),
+        ),
+        "buckets": aggregate(
+            calls.withColumn("bound_ms", F.expr("col[0]")),
+            ["action", "bound_ms"],
+            *("bigint(sum(col[1])) AS calls", "sum(if(pos = 0, failed, 0)) AS failed"),
+        ),
+        "events": aggregate(events, ["event"], "count(*) AS count", "count_if(is_pop) AS pops"),
+        "webhooks": publishes.selectExpr(f"count_if(account = '{WEBHOOK_ACCOUNT}') AS copies"),
+    }
+
+
+def _measure(rows: Rows) -> Performance:
+    [entries], [waits], [backlog] = rows["entries"], rows["waits"], rows["backlog"]
+    return Performance(
+        sent=sum(row["messages"] for row in rows["queues"]),
+        sending_s=(entries["last_ms"] - entries["first_ms"]) / 1_000,
+        redeliveries=sum(row["again"] for row in rows["queues"]),
+        dead_letters=sum(row["moved"] for row in rows["queues"]),
+        repeated_sends=entries["repeats"],
+        publishes=sum(row["publishes"] for row in rows["topics"]),
+        errors=sum(row["failed"] for row in rows["buckets"]) if rows["buckets"] else None,
+        actions=measure_buckets(rows["buckets"]),
+        **waits,
+        **backlog,
+    )
+
+
+def _plan_queues(rows: Rows) -> dict[str, QueuePlan]:
+    """Those that got sends, and their dead-letter queues."""
+    defined = {row["queue"]: msgspec.json.decode(row["definition"], type=Definition) for row in rows["definitions"]}
+    queues = {}
+    for row in rows["queues"]:
+        name = row["queue"]
+        queue = queues[name] = QueuePlan(defined.get(name) or _infer_definition(row), row["messages"])
+        target, queue.receives_max = row["to_queue"], max(1, row["deliveries"]) if row["to_queue"] else 0
+        if text := queue.definition.attributes.get("RedrivePolicy"):
+            policy = json.loads(text)
+            target = policy["deadLetterTargetArn"].rpartition(":")[2]
+            queue.receives_max = int(policy["maxReceiveCount"])
+        queue.dead_letter_queue = f"{name.partition('/')[0]}/{target}" if target else ""
+    for name in {queue.dead_letter_queue for queue in queues.values()} - {"", *queues}:
+        queues[name] = QueuePlan(defined.get(name) or Definition(name))
+    for row in rows["receives"]:
+        if (name := row["queue"]) in queues:
+            lease_ms, receive_max = row["lease_ms"] or 30_000, min(10, row["receive_max"] or 10)
+            queues[name] = replace(queues[name], is_consumed=True, lease_ms=lease_ms, receive_max=receive_max)
+    return dict(sorted(queues.items()))
+
+
+def _infer_definition(row: dict[str, Any]) -> Definition:
+    tags = {"cqs:pool": "true"} if row["is_pool"] else {}
+    tags |= {"cqs:delivery": "single"} if row["is_single_delivery"] else {}
+    return Definition(row["queue"], {"DelaySeconds": str(min(DELAY_S_MAX, row["delay_ms"] // 1_000))}, tags)
+
+
+def _plan_topics(rows: Rows) -> dict[str, TopicPlan]:
+    publishes = {row["topic"]: row["publishes"] for row in rows["topics"]}
+    topics = {name: TopicPlan() for name in sorted(publishes)}
+    for row in rows["subscriptions"]:
+        topic = topics[row["topic"]]
+        topic.queues.append(row["queue"])
+        if row["copies"] < publishes[row["topic"]]:
+            topic.filtered.add(row["queue"])
+        if row["is_wrapped"]:
+            topic.wrapped.add(row["queue"])
+    return topics
+
+
+def _list_lacks(journal: Journal, rows: Rows) -> list[str]:
+    whole, events = journal.integrity, {row["event"]: row for row in rows["events"]}
+    undefined = {row["queue"] for row in rows["queues"]} - {row["queue"] for row in rows["definitions"]}
+    moved_back = events.get(EventName.MOVED, {}).get("count", 0) - sum(row["moved"] for row in rows["queues"])
+    counts = [
+        *((events[kind]["count"], *words, "not repeated") for kind, words in _NOT_REPEATED.items() if kind in events),
+        (moved_back, "move of an older message is", "moves of older messages are", "not repeated"),
+        (rows["webhooks"][0]["copies"], "copy for a webhook is", "copies for webhooks are", "not repeated"),
+        (sum(row["pops"] for row in events.values()), "pop is", "pops are", "played as a receive and a delete"),
+        (sum(row["far"] for row in rows["queues"]), "delay is", "delays are", "cut to 15 minutes"),
+        (rows["entries"][0]["large"], "publish is", "publishes are", "cut to 256 KiB"),
+        (len(undefined), "queue has", "queues have", "no recorded settings: they are inferred from the events"),
+        (len([gap for gap in whole.gaps if gap.from_ms and gap.until_ms]), "gap is", "gaps are", "in the journal"),
+    ]
+    notes = [f"{counted(count, one, many)} {what}." for count, one, many, what in counts if count]
+    if whole.sampled > 1:
+        notes.append(f"Only one message in {whole.sampled} was recorded.")
+    if not rows["buckets"]:
+        notes.append("The journal, like those of 0.5.0, lacks batches, sizes of attributes, latencies and errors.")
+    return notes

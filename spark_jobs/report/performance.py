@@ -1,0 +1,112 @@
+"""The part of a run's report that says whether the server kept up, beside the recording and an earlier run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from html import escape
+from typing import Any
+
+import msgspec
+
+from cqs.events import MESSAGE_ACTIONS
+from spark_jobs.clients.performance import Pace, Performance
+from spark_jobs.report.html import bullets, number, section, table
+from spark_jobs.report.paper_table import HEAD
+
+WORSE_FACTOR, WORSE_MS = 2, 50
+"""A time is marked if it exceeds that of the compared run, or else the recording's, by both."""
+_COLOURS = {Pace.KEPT: "proven", Pace.SERVER: "violated", Pace.GENERATOR: "unproven", Pace.NONE: "soft"}
+_COUNTS = {
+    "messages sent": "sent",
+    "redeliveries": "redeliveries",
+    "dead letters": "dead_letters",
+    "repeated sends": "repeated_sends",
+    "publishes": "publishes",
+}
+_METHOD = (
+    "In a run, a latency counts from when the call was due. A recording's errors and latencies were measured inside "
+    "the servers, for all queues, and rounded up."
+)
+_RECEIVES = "ReceiveMessage, with waits"
+Figures = dict[str, tuple[float | None, ...]]
+
+
+class Answer(msgspec.Struct, frozen=True):
+    """`performance` in report.json. `subject`: the server and the speed. `notes`: what the run could not repeat.
+    `names`: the recorded name of each of the run's queues and topics."""
+
+    pace: Pace
+    reason: str
+    run: Performance
+    recorded: Performance | None = None
+    subject: str = ""
+    broken_limits: Sequence[str] = ()
+    notes: Sequence[str] = ()
+    names: Mapping[str, str] = {}
+    paper_table: Sequence[Sequence[str]] = ()
+
+
+def render_pace(answer: Answer) -> str:
+    """The half of the header that stands beside the verdict."""
+    colour = f"var(--{'violated' if answer.broken_limits else _COLOURS[answer.pace]})"
+    heading = answer.pace.capitalize() + "; a limit was broken" * bool(answer.broken_limits)
+    return (
+        f'<header style="border-color:{colour}"><p class="run">{escape(answer.subject)}</p>'
+        f'<p class="pace" style="color:{colour}">{heading}</p>'
+        f"<p>{escape(answer.reason)}</p>{bullets(answer.broken_limits)}</header>"
+    )
+
+
+def render_performance(answer: Answer, before: Mapping[str, Any] | None) -> str:
+    """`before`: the figures of a run to compare with."""
+    runs = {"recording": answer.recorded, "this run": answer.run, "compared run": _read_run(before)}
+    columns = {name: one for name, one in runs.items() if one is not None}
+    totals = _render_table("", {name: _list_totals(one) for name, one in columns.items()})
+    times = _render_table("p50 / p99, ms", {name: _list_times(one) for name, one in columns.items()})
+    notes = [*answer.notes, *["The compared run has no such figures."] * bool(before and not runs["compared run"])]
+    rows = [dict(zip(HEAD, row, strict=True)) for row in answer.paper_table]
+    paper = "<p>The paper's figures are in brackets. It had one duplicate in a million, and one loss in two.</p>"
+    compared = escape(f" The compared run was: {before.get('command')}") if before else ""
+    return (
+        f'<div class="beside" id="performance">{totals}{times}</div><p><small>{_METHOD}{compared}</small></p>'
+        + (f"<h3>What this run could not repeat</h3>{bullets(notes)}" if notes else "")
+        + (section("The table of the CQS paper", paper + table({one: one for one in HEAD}, rows)) if rows else "")
+    )
+
+
+def _read_run(figures: Mapping[str, Any] | None) -> Performance | None:
+    try:
+        return msgspec.convert((figures or {}).get("performance"), Answer).run
+    except msgspec.ValidationError:
+        return None
+
+
+def _list_totals(one: Performance) -> Figures:
+    rates = {"messages a second": one.rate, "failed calls": one.errors, "largest backlog": one.backlog}
+    counts = {label: getattr(one, name) for label, name in _COUNTS.items()}
+    return {label: (value,) for label, value in (rates | counts).items()}
+
+
+def _list_times(one: Performance) -> Figures:
+    actions = {name: (own.p50_ms, own.p99_ms) for name in MESSAGE_ACTIONS if (own := one.actions.get(name))}
+    actions = {name.replace("ReceiveMessage", _RECEIVES): times for name, times in actions.items()}
+    return {"send to receive": (one.wait_p50_ms, one.wait_p99_ms), **actions}
+
+
+def _render_table(unit: str, columns: Mapping[str, Figures]) -> str:
+    base, rows = columns.get("compared run") or columns.get("recording", {}), []
+    for label in dict.fromkeys(label for column in columns.values() for label in column):
+        cells = ""
+        for name, column in columns.items():
+            values = column.get(label, (None,))
+            is_worse = name == "this run" and label != _RECEIVES and _is_worse(values, base.get(label, ()))
+            text = " / ".join("-" if value is None else number(round(value, 1)) for value in values)
+            cells += f'<td class="worse">{text}</td>' if is_worse else f"<td>{text}</td>"
+        rows.append(f'<tr><th scope="row" class="text">{label}</th>{cells}</tr>')
+    head = "".join(f'<th scope="col">{name}</th>' for name in columns)
+    return f'<div class="wide"><table><tr><td class="text">{unit}</td>{head}</tr>{"".join(rows)}</table></div>'
+
+
+def _is_worse(times: Sequence[float | None], before: Sequence[float | None]) -> bool:
+    pairs = [(now, then) for now, then in zip(times, before, strict=False) if now is not None and then is not None]
+    return len(times) > 1 and any(now > max(WORSE_FACTOR * then, then + WORSE_MS) for now, then in pairs)
