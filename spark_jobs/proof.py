@@ -373,6 +373,8 @@ def _judge_performance(run: Run, target: Target, recording: Recording | None, vi
     queues = plan.queues.values() if plan and not run.options.prompt_consumers else ()
     measured = measure_run(seen, [queue.name for queue in queues if not queue.is_consumed])
     pace, reason = judge_pace(measured, recorded, run.options.speed)
+    if run.workload and run.workload.drop_probability and run.workload.send_rate:
+        reason += " That includes the time lost by calls that were dropped on purpose."
     audited = views.by_name[views.leading].tables["queues"]
     return Answer(
         pace,
