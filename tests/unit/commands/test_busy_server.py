@@ -89,13 +89,13 @@ async def test_only_a_server_that_has_answered_is_waited_for(shell, monkeypatch,
 
 async def test_second_export_to_a_file_leaves_the_first_alone(shell, tmp_path):
     path, partial = tmp_path / "backup", tmp_path / "backup.partial"
-    path.write_text("good")
+    path.write_text(good := '{"Type":"Export","Version":4}')
     partial.write_text("half" * 1_000)
 
     with partial.open("ab") as first:
         assert files.lock(first.fileno())
         assert isinstance((await shell.run("export", "--file", str(path))).exception, CqsError)
-    assert (path.read_text(), partial.read_text()) == ("good", "half" * 1_000)
+    assert (path.read_text(), partial.read_text()) == (good, "half" * 1_000)
 
     await shell.text("export", "--file", str(path))
     assert path.read_text() == await shell.text("export")
