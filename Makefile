@@ -62,7 +62,7 @@ bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 
 bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
 	for name in pickup jobs transactions; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in calls scaling cluster_cost counts.growth replicated backlog overload shards.ramp zero_hop hint; do $(PY) -m benchmarks.$$name || exit; done
+	for name in calls scaling cluster_cost counts.growth replicated backlog overload shards.ramp zero_hop hint paper; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)

@@ -1,8 +1,6 @@
-"""Measures a cluster on this machine: `python -m benchmarks.cluster paper` and `python -m benchmarks.cluster nodes`.
+"""Measures a cluster on this machine: `python -m benchmarks.cluster nodes`.
 
-    paper   the table of the CQS paper: 10 queues, each with 2 senders and 2 receivers, 45 ms of processing per message,
-            and targets of 10 … 1,000 messages per queue and second; the paper's figures next to ours
-    nodes   1, 2 and 3 API processes, and one without leases, measured alternately in one run
+It alternates between 1, 2 and 3 API processes, and one without leases.
 
 It starts a Cassandra node. Each server has its own keyspace, a private Redis, and one port for all its API processes,
 to which the kernel distributes connections like a load balancer. CPU is that of API processes and Redis; Cassandra's
@@ -15,18 +13,14 @@ import argparse
 import asyncio
 import shlex
 import sys
-import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-import msgspec
-
-from benchmarks import downloads, proc, results
+from benchmarks import downloads, results
 from benchmarks.fleet import say
 from benchmarks.generator import LoadFailed, drive
-from benchmarks.paper import NODES, PAPER, flags_of, line, paper_table, scenario_of
 from benchmarks.peers import Peer
 from benchmarks.results import Run, Sample
 from benchmarks.running import Running, running, stop_on_signals
@@ -37,11 +31,6 @@ from deploy.cluster.ring import Ring, Tuning
 
 WARM_UP_S = 30.0
 """Warm-up under full load, because Cassandra's JVM compiles frequently used code."""
-PAPER_WARM_UP_S = 120.0
-"""On a slow machine its compiler still takes a sixth of both cores after a minute."""
-SETTLE_S = 3.0
-"""Before a window of the paper's table. The last one's queues are being deleted, a thousand writes in the background:
-they would delay its first sends, and so in an open loop all the later ones."""
 _NODES_HEAD = ("load", "server", "messages/s", "to 1 process", "p50 ms", "p99 ms", "cores", "errors", "duplicates")
 
 
@@ -78,30 +67,14 @@ def window(server: Running, scenario: str, flags: Sequence[str], repetition: int
     return drive(downloads.load_generator(), server, flags).sample(scenario, server, repetition)
 
 
-def paper(ring: Ring, run: Run, save: Callable[[], None], seconds: float, rounds: int) -> list[str]:
-    """Measures and returns the lines of the table. Every other round starts with the highest target."""
-    sync = ring.tuning.sync
-    title, flags = VARIANTS[f"{NODES}-nodes"]
-    with running(peer_of(ring, "paper", title, flags)) as server:
-        window(server, "warm-up", SCENARIOS["mixed-64x1"].shortened(0.0, PAPER_WARM_UP_S).flags(), 0)
-        for number in range(rounds):
-            for goal in PAPER if number % 2 == 0 else reversed(PAPER):
-                time.sleep(SETTLE_S)
-                sample = window(server, scenario_of(goal, sync), flags_of(goal, seconds), number)
-                run.samples.append(msgspec.structs.replace(sample, largest_mb=_largest_mb(server)))
-                save()
-                say(f"{number + 1}  goal {goal}: {sample.load.calls['send'].messages_per_s:,.0f} messages/s")
-    return paper_table([run], sync)
+def line(cells: Sequence[str]) -> str:
+    """A row of a Markdown table."""
+    return "| " + " | ".join(cells) + " |"
 
 
 def _cores(samples: Sequence[Sample]) -> str:
     own = median(one.cpu_s / one.load.seconds for one in samples)
     return f"{own:.2f}, {median(one.other_cpu for one in samples):.2f}"
-
-
-def _largest_mb(server: Running) -> float:
-    """Returns the memory of the largest API process, in MB; their parent process is smaller."""
-    return max(one.resident_mb for one in proc.below(server.process.pid) if not one.name.startswith("redis"))
 
 
 def nodes(ring: Ring, run: Run, save: Callable[[], None], seconds: float, rounds: int) -> list[str]:
@@ -148,7 +121,7 @@ def main(given: Sequence[str] | None = None) -> int:
     """Measures, stores the raw results, and prints the table. Returns 1 if the load generator failed."""
     stop_on_signals()
     parser = argparse.ArgumentParser(prog="python -m benchmarks.cluster", description=__doc__.partition("\n")[0])
-    parser.add_argument("what", choices=("paper", "nodes"))
+    parser.add_argument("what", choices=("nodes",))
     parser.add_argument("--seconds", type=float, default=8.0, help="length of a window (default: 8)")
     parser.add_argument("--rounds", type=int, default=3, help="number of rounds (default: 3)")
     parser.add_argument("--sync", choices=("batch", "periodic"), default="batch", help="commitlog_sync of Cassandra")
@@ -159,7 +132,7 @@ def main(given: Sequence[str] | None = None) -> int:
         started=results.now(),
         machine=results.machine(),
         servers={name: f"CQS, Redis + Cassandra, {title} ({__version__})" for name, (title, _) in VARIANTS.items()},
-        scenarios={name: f"{SCENARIOS[name].title}, workers" for name in _OF_NODES} if options.what == "nodes" else {},
+        scenarios={name: f"{SCENARIOS[name].title}, workers" for name in _OF_NODES},
     )
     path = options.output or results.FOLDER / f"{options.what}.json"
 
@@ -168,10 +141,7 @@ def main(given: Sequence[str] | None = None) -> int:
 
     with Ring(tuning=Tuning(sync=options.sync)) as ring:
         try:
-            if options.what == "paper":
-                lines = paper(ring, run, save, options.seconds, options.rounds)
-            else:
-                lines = nodes(ring, run, save, options.seconds, options.rounds)
+            lines = nodes(ring, run, save, options.seconds, options.rounds)
         except LoadFailed as reason:
             say(str(reason))
             return 1

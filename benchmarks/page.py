@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from statistics import median
 from typing import Any
 
 import msgspec
 
-from benchmarks import chart, downloads, hint_points, paper, results
+from benchmarks import chart, downloads, hint_points, results
 from benchmarks import table as tables
 from benchmarks.figures import (
     CPU,
@@ -25,6 +24,7 @@ from benchmarks.figures import (
 )
 from benchmarks.results import Run
 from benchmarks.scenarios import SCENARIOS
+from spark_jobs.workload import CQS_PAPER
 
 PAGE = downloads.ROOT / "docs/design/benchmarks.md"
 CHART = downloads.ROOT / "docs/images/core.svg"
@@ -278,14 +278,14 @@ def _audit() -> list[list[str]]:
 
 
 def _cqs_paper() -> list[str]:
-    run = _load_run("paper")
-    ours = max(median(one.load.calls["send"].messages_per_s for one in cell.samples) for cell in cells([run]))
-    theirs = max(row.sent_per_s for row in paper.PAPER.values() if row)
+    measured = tables.load("paper")
+    ours = max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in measured.rows)
+    theirs = max(row.sent_per_s for row in CQS_PAPER.values())
     result = (
-        f"Two API nodes on one Cassandra node accept up to {ours:,.0f} messages/s. The paper's accepted {theirs}, with "
-        "a machine for each server and eight for Cassandra."
+        f"Two API nodes accept up to {ours:,.0f} messages/s, while they share two cores with Cassandra and Spark's "
+        f"load. The paper's accepted {theirs}, with a machine for each server and eight for Cassandra."
     )
-    return ["CQS", result, _cite_run("paper", run)]
+    return ["CQS", result, _cite(measured.command, measured.machine)]
 
 
 def _bdqs_paper() -> list[str]:

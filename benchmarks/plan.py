@@ -45,14 +45,12 @@ PLAN: dict[str, tuple[str, ...]] = {
         *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,cqs-redis-cassandra,elasticmq,goaws,moto"),
     ),
     "nodes": ("benchmarks.cluster", "nodes", "--seconds", "2.5", "--rounds", "3"),
-    "paper": ("benchmarks.cluster", "paper", "--seconds", "5", "--rounds", "3"),
-    "paper-periodic": ("benchmarks.cluster", "paper", "--sync", "periodic", "--seconds", "5", "--rounds", "3"),
     "memory": ("benchmarks.memory", "--messages", "100000", "--repetitions", "3"),
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
 _COMPARED = ("core", "matrix", "memory", "memory-million")
-_ON_PAGE = (*_COMPARED, "deep", "queues", "paper")
+_ON_PAGE = (*_COMPARED, "deep", "queues")
 
 
 def list_results() -> list[Path]:

@@ -84,8 +84,6 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     other_cpu: float
     """Cores used by neither the server nor the load generator: shows how quiet the machine was."""
     load: Load
-    largest_mb: float = 0.0
-    """Memory of the server's largest process, if it was measured."""
 
     @property
     def cpu_ms_per_1000_calls(self) -> float:

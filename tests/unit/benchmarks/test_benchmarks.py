@@ -12,7 +12,6 @@ import pytest
 
 from benchmarks import calls, chart, figures, fleet, page, plan, proc, run
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
-from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
 from benchmarks.results import Calls, Latency, Load, Run, Sample, save
 from benchmarks.scenarios import SCENARIOS, SETS
@@ -199,29 +198,6 @@ def test_usage_sees_this_process() -> None:
     assert usage.processes >= 1
     assert usage.resident_mb > 5
     assert proc.usage([]).processes == 0
-
-
-def test_the_papers_table_has_a_row_for_each_goal_that_was_measured() -> None:
-    measured = run_of(*(sample("paper", 0, rate, scenario=scenario_of(goal), mode="rate")
-                        for goal, rate in ((50, 480), (90, 900))))  # fmt: skip
-
-    head, line, *rows = paper_table([run_of(sample("cqs", 0, 1)), measured])
-
-    assert head.count("|") == line.count("|") == rows[0].count("|")
-    assert [row.split("|")[1:3] for row in rows] == [[" 50 ", " 480 (420) "], [" 90 ", " 900 "]]
-    assert list(PAPER) == sorted(PAPER)
-
-
-def test_the_papers_table_tells_the_syncs_of_the_commit_log_apart() -> None:
-    runs = [
-        run_of(sample("paper", 0, rate, scenario=scenario_of(50, sync), mode="rate"))
-        for sync, rate in (("batch", 480), ("periodic", 490))
-    ]
-
-    told = {sync: paper_table(runs, sync)[2:] for sync in SYNCS}
-
-    assert [row.split("|")[2] for (row,) in told.values()] == [" 480 (420) ", " 490 (420) "]
-    assert paper_table([]) == []
 
 
 @pytest.mark.parametrize("name", [name for name, command in PLAN.items() if command[0] == "benchmarks"])
