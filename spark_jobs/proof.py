@@ -73,6 +73,7 @@ from spark_jobs.replay.driver import read_observations, replay
 from spark_jobs.replay.endpoint import check_endpoint, remove_queues, remove_topics
 from spark_jobs.replay.lossy_client import CallRejected, OutcomeUnknown
 from spark_jobs.replay.names import list_names, rename
+from spark_jobs.replay.notes import Note, count_notes, describe_notes
 from spark_jobs.replay.recorded import replay_recorded
 from spark_jobs.replay.recording import Recording, Selection, read_recording, read_source
 from spark_jobs.replay.resources import NO_TOPICS
@@ -372,7 +373,8 @@ def _judge_performance(run: Run, target: Target, recording: Recording | None, vi
     plan, recorded = (recording.plan, recording.performance) if recording else (None, None)
     queues = plan.queues.values() if plan and not run.options.prompt_consumers else ()
     measured = measure_run(seen, [queue.name for queue in queues if not queue.is_consumed])
-    pace, reason = judge_pace(measured, recorded, run.options.speed)
+    noted = count_notes(seen) if recording else {}
+    pace, reason = judge_pace(measured, recorded, run.options.speed, has_paused=Note.PAUSE in noted)
     if run.workload and run.workload.drop_probability and run.workload.send_rate:
         reason += " That includes the time lost by calls that were dropped on purpose."
     audited = views.by_name[views.leading].tables["queues"]
@@ -383,7 +385,7 @@ def _judge_performance(run: Run, target: Target, recording: Recording | None, vi
         recorded,
         subject=" and ".join(target.endpoints) + f", at speed {run.options.speed:g}" * bool(recording),
         broken_limits=limits.list_broken_limits(run.options, measured, pace),
-        notes=plan.notes if plan else run.notes,
+        notes=[*plan.notes, *describe_notes(noted)] if plan else run.notes,
         names=list_names(plan) if plan else {},
         paper_table=paper_table.measure_table(seen, audited, len(target.endpoints)) if run.is_table else (),
     )

@@ -66,8 +66,10 @@ class Pace(StrEnum):
     NONE = "the load had no schedule"
 
 
-def judge_pace(run: Performance, recorded: Performance | None, speed: float) -> tuple[Pace, str]:
-    """The answer, and the sentences that support it."""
+def judge_pace(
+    run: Performance, recorded: Performance | None, speed: float, *, has_paused: bool = False
+) -> tuple[Pace, str]:
+    """The answer, and the sentences that support it. `has_paused`: the generator has put off receives."""
     if run.planned_s is None or run.late_p99_ms is None:
         return Pace.NONE, "Each call was made as soon as possible."
     off = f" ({run.sending_s / run.planned_s - 1:+.1%})" if run.planned_s else ""
@@ -90,6 +92,8 @@ def judge_pace(run: Performance, recorded: Performance | None, speed: float) -> 
         then_ms = recorded.wait_p99_ms / speed
         if run.wait_p99_ms > 1.5 * then_ms + LATE_MS:
             waits = f"{run.wait_p99_ms:,.0f} ms for their first receive (p99), and {then_ms:,.0f} ms as recorded"
+            if has_paused and run.late_p99_ms <= LATE_MS:
+                return Pace.GENERATOR, f"{facts} Its tasks could hold no more messages: give --master more cores."
             return Pace.SERVER, f"{facts} Messages waited {waits}."
     return Pace.SERVER if run.late_p99_ms > LATE_MS else Pace.KEPT, facts
 

@@ -11,9 +11,17 @@ from itertools import count
 from typing import Any, NamedTuple
 
 from spark_jobs.common.errors import EndpointFailed
-from spark_jobs.replay import load_clients
+from spark_jobs.replay import load_clients, notes
 from spark_jobs.replay.connection import Access
-from spark_jobs.replay.lossy_client import CallRejected, LossyClient, OutcomeUnknown, QueueGone, Unavailable
+from spark_jobs.replay.lossy_client import (
+    CallRejected,
+    LossyClient,
+    OutcomeUnknown,
+    QueueGone,
+    Unavailable,
+    get_list,
+    to_text,
+)
 from spark_jobs.replay.observations import Observation, Observe, now_us
 from spark_jobs.replay.plan import Plan, scale_lease_s
 
@@ -94,21 +102,27 @@ class Caller:
         for position, fields in enumerate(observed):
             self._observe(Observation(self.replay.run, position=position, **times, **fields))
 
+    def note(self, kind: notes.Note) -> None:
+        self.observe("", now_us(), [{"client": "", "queue": "", "event": notes.EVENT, "outcome": kind.value}])
+
     def _try(self, action: str, target: Fields, items: Sequence[Item]) -> list[str | CallRejected | OutcomeUnknown]:
         """For each item its error, or the message id of the answer."""
+        needed = ["MessageId"] if action.startswith(("Send", "Publish")) else []
         try:
             if not action.endswith(("Batch", "Leases")):
-                return [str(self.client.call(action, target | items[0].members).get("MessageId", ""))]
+                return [to_text(self.client.call(action, target | items[0].members, *needed).get("MessageId"))]
             entries = [{"Id": str(number), **item.members} for number, item in enumerate(items)]
             answer = self.client.call(action, target | {"Entries": entries})
+            successful, failed = get_list(answer, "Successful"), get_list(answer, "Failed")
         except (CallRejected, OutcomeUnknown) as error:
             return [error] * len(items)
         results: dict[str, str | CallRejected | OutcomeUnknown] = {}
-        for one in answer.get("Successful") or ():
-            results[one.get("Id")] = str(one.get("MessageId", ""))
-        for one in answer.get("Failed") or ():
+        for one in successful:
+            if all(map(one.get, needed)):
+                results[to_text(one.get("Id"))] = to_text(one.get("MessageId"))
+        for one in failed:
             kind = CallRejected if one.get("SenderFault") in (True, "true") else OutcomeUnknown
-            results[one.get("Id")] = kind(str(one.get("Code")))
+            results[to_text(one.get("Id"))] = kind(str(one.get("Code")))
         return [results.get(one["Id"], OutcomeUnknown("its answer lacks an entry")) for one in entries]
 
 

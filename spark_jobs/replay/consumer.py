@@ -19,7 +19,8 @@ from typing import NamedTuple
 from spark_jobs.clients.tables import DEAD_LETTERED
 from spark_jobs.replay.caller import Caller, Fields, Item, Retries
 from spark_jobs.replay.load_clients import DELETES_MAX
-from spark_jobs.replay.lossy_client import CallRejected, Content, OutcomeUnknown, parse_body
+from spark_jobs.replay.lossy_client import CallRejected, Content, OutcomeUnknown, get_list, parse_body, to_text
+from spark_jobs.replay.notes import Note
 from spark_jobs.replay.observations import compute_md5, now_us
 from spark_jobs.replay.plan import QueuePlan, scale_lease_s
 from spark_jobs.replay.scheduler import Scheduler
@@ -67,6 +68,7 @@ class Consumer:
     def _poll(self) -> None:
         began_s = time.monotonic()
         if self._steps.pending >= HELD_MAX:
+            self._caller.note(Note.PAUSE)
             self._receives.start_at(began_s + 0.1, self._poll)
         elif self._receive():
             self.found_s = time.monotonic()
@@ -90,7 +92,7 @@ class Consumer:
         while True:
             began_us = now_us()
             try:
-                messages = self._caller.client.call(action, request).get("Messages") or []
+                messages = get_list(self._caller.client.call(action, request), "Messages")
                 break
             except (CallRejected, OutcomeUnknown) as error:
                 hidden_s = self._lease_s if isinstance(error, OutcomeUnknown) else 0
@@ -109,10 +111,10 @@ class Consumer:
 
     def _read(self, message: Fields, call: Fields) -> tuple[Fields, _Held | None]:
         """Its observation has the earliest time at which its steps may free it."""
-        body, message_id = _unwrap(str(message.get("Body", ""))), str(message.get("MessageId", ""))
+        body, message_id = _unwrap(to_text(message.get("Body"))), to_text(message.get("MessageId"))
         content = parse_body(body) or Content("", "", -1, False)
         script = decode_script(body) if content.is_intact else {}
-        attributes = message.get("Attributes") or {}
+        attributes = given if isinstance(given := message.get("Attributes"), dict) else {}
         has_moved = "DeadLetterQueueSourceArn" in attributes or self.queue.number not in script
         is_dead, told = has_moved and not self._sources.isdisjoint(script), str(attributes.get(_COUNT, ""))
         attempts = [] if is_dead or self.queue.is_single_delivery else script.get(self.queue.number, [])

@@ -47,7 +47,7 @@ def remove_queues(endpoint: str, run: str) -> list[str]:
 
 def remove_topics(endpoint: str, run: str) -> list[str]:
     """The same for topics."""
-    arns, token, left = [], None, []
+    arns, token = [], None
     with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
         try:
             for _ in range(PAGES_MAX):
@@ -55,12 +55,10 @@ def remove_topics(endpoint: str, run: str) -> list[str]:
                 arns += [one.get("TopicArn", "") for one in page["Topics"]]
                 if not (token := page.get("NextToken")):
                     break
-            for arn in arns:
-                if arn.rpartition(":")[2].startswith(f"{run}-"):
-                    _retry(connection.call, "DeleteTopic", {"TopicArn": arn})
         except CallFailed as error:
-            left.append(f"{run}-*: {_get_reason(error)}")
-    return left
+            return [f"{run}-*: {_get_reason(error)}"]
+        own = {name: arn for arn in arns if (name := arn.rpartition(":")[2]).startswith(f"{run}-")}
+        return _delete_all(connection, own)
 
 
 def _list_queues(connection: Connection, prefix: str) -> dict[str, str]:
@@ -96,8 +94,10 @@ def _delete_all(connection: Connection, urls: dict[str, str]) -> list[str]:
 
 
 def _delete(connection: Connection, url: str) -> None:
+    """`url` may be the ARN of a topic."""
+    action, member = ("DeleteTopic", "TopicArn") if str(url).startswith("arn:") else ("DeleteQueue", "QueueUrl")
     try:
-        _retry(connection.call, "DeleteQueue", {"QueueUrl": url})
+        _retry(connection.call, action, {member: url})
     except CallFailed as error:
         # Some servers of the Query protocol confirm with an empty body.
         if not error.is_not_found and not (error.status == 200 and connection.access.is_query):

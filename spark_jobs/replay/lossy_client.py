@@ -107,7 +107,7 @@ class LossyClient:
             attributes["FifoQueue"] = "true"
         request = {"QueueName": name, "Attributes": attributes}
         try:
-            return _to_text(self._connection.negotiate("CreateQueue", request, "QueueUrl")["QueueUrl"])
+            return to_text(self._connection.negotiate("CreateQueue", request, "QueueUrl")["QueueUrl"])
         except CallFailed as error:
             raise _classify(error) from error
 
@@ -129,15 +129,13 @@ class LossyClient:
             request |= {"TopicArn": request.pop("QueueUrl"), "Message": request.pop("MessageBody")}
             self.call("Publish", request, "MessageId")
             return ""
-        return _to_text(self.call("SendMessage", request, "MessageId")["MessageId"])
+        return to_text(self.call("SendMessage", request, "MessageId")["MessageId"])
 
     def receive(self, url: str, count_max: int, wait_s: int) -> list[dict[str, Any]]:
         """Messages with their MessageId, Body and ReceiptHandle; "" for one that is missing. Raises as `send`."""
         request = {"QueueUrl": url, "MaxNumberOfMessages": count_max, "WaitTimeSeconds": wait_s}
-        messages = self.call("ReceiveMessage", request).get("Messages") or []
-        if not isinstance(messages, list) or not all(isinstance(message, dict) for message in messages):
-            raise OutcomeUnknown("its Messages are no list of messages")
-        return [{name: _to_text(one.get(name)) for name in ("MessageId", "Body", "ReceiptHandle")} for one in messages]
+        messages = get_list(self.call("ReceiveMessage", request), "Messages")
+        return [{name: to_text(one.get(name)) for name in ("MessageId", "Body", "ReceiptHandle")} for one in messages]
 
     def delete(self, url: str, receipt: str) -> None:
         """Raises as `send`."""
@@ -168,6 +166,14 @@ def _classify(error: CallFailed) -> CallRejected | OutcomeUnknown:
     return QueueGone(reason) if error.is_not_found else CallRejected(reason)
 
 
-def _to_text(value: object) -> str:
+def get_list(answer: dict[str, Any], name: str) -> list[dict[str, Any]]:
+    """A member that lists messages, and may be missing. Raises OutcomeUnknown."""
+    found = answer.get(name) or []
+    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+        raise OutcomeUnknown(f"its {name} are no list of messages")
+    return found
+
+
+def to_text(value: object) -> str:
     """A text that Parquet can hold."""
     return value.encode(errors="replace").decode() if isinstance(value, str) else ""

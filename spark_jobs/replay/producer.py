@@ -13,6 +13,7 @@ from cqs.limits import DEDUP_WINDOW_MS, DELAY_S_MAX, TOPIC_MESSAGE_SIZE_DEFAULT
 from spark_jobs.replay.caller import Caller, Fields, Item
 from spark_jobs.replay.load_clients import MESSAGE_BYTES_MAX
 from spark_jobs.replay.lossy_client import Content, build_attributes, build_body
+from spark_jobs.replay.notes import Note
 from spark_jobs.replay.observations import compute_md5, now_us
 from spark_jobs.replay.plan import Call, Copy, Entry, QueuePlan, TopicPlan, scale_s
 from spark_jobs.replay.resources import ROUTE_ATTRIBUTE, get_delay_s
@@ -55,12 +56,16 @@ class Producer:
         late_s, first_ms = time.monotonic() - due_s, call.entries[0].first_ms
         lag_s = late_s if self._cpu.is_saturated() else lag_s
         due = {"due_us": now_us() - int(late_s * 1e6), "lag_us": int(lag_s * 1e6)} if self._speed else {}
+        if self._speed and call.key and late_s - lag_s > 1:
+            self._caller.note(Note.GROUP_WAIT)
         if first_ms is None or time.monotonic() - self._find_due_s(first_ms) < _REPEAT_S_MAX:
             for action, target, items in self._list_requests(call):
                 limit = TOPIC_MESSAGE_SIZE_DEFAULT if action == "Publish" else MESSAGE_BYTES_MAX
                 for some in _split(items, limit):
                     self._caller.call(action + "Batch" * call.is_batch, target, some, due, must_succeed=True)
                 self._caller.expect(max(one.get("hidden_ms", 0) for item in items for one in item.observed) / 1_000)
+        else:
+            self._caller.note(Note.LATE_DUPLICATE)
         self._room.release()
 
     def _list_requests(self, call: Call) -> Iterator[tuple[str, Fields, list[Item]]]:
@@ -103,14 +108,19 @@ class Producer:
         run, queues = self._replay.run, self._plan.queues
         texts = build_attributes(Content(run, SENDER, entry.index, True))
         attributes = {name: _to_attribute(text) for name, text in texts.items()} | more
+        if entry.attribute_bytes > bytes_max // 2:
+            self._caller.note(Note.LARGE_ATTRIBUTES)
         if (missing := min(entry.attribute_bytes, bytes_max // 2) - _measure(attributes) - len("padString")) > 0:
             attributes["pad"] = _to_attribute("x" * missing)
         script = {}
         for copy in _list_copies(entry):
             queue, events = queues[copy.queue], () if self._replay.has_prompt_consumers else copy.events
             script[queue.number] = build_attempts(events, queue.lease_ms, queue.receives_max, self._speed)
+        if len(encoded := encode_script(script)) > bytes_max // 3:
+            encoded = encode_script({number: [] for number in script})
+            self._caller.note(Note.LONG_SCRIPT)
         size = min(entry.bytes, bytes_max - _measure(attributes))
-        body = build_body(run, SENDER, entry.index, size, random.Random(entry.index), encode_script(script))
+        body = build_body(run, SENDER, entry.index, size, random.Random(entry.index), encoded)
         members: Fields = {"MessageAttributes": attributes}
         if entry.group or is_fifo:
             members["MessageGroupId"] = entry.group or "g"

@@ -34,7 +34,7 @@ from spark_jobs.replay.observations import OBSERVATION, Observation, Observe
 from spark_jobs.replay.plan import Call, QueuePlan
 from spark_jobs.replay.producer import Producer
 from spark_jobs.replay.progress import await_start, measure_quiet_s, show_progress
-from spark_jobs.replay.resources import create_resources
+from spark_jobs.replay.resources import create_resources, may_change_visibility
 from spark_jobs.replay.scheduler import Scheduler
 
 if TYPE_CHECKING:
@@ -53,6 +53,10 @@ def replay_recorded(calls: DataFrame, replay: Replay, output: str, tell: Tell) -
     with closing(LossyClient(replay.endpoints[0], "driver", random.Random(), access=replay.access)) as client:
         create_resources(client, replay.plan, replay.run, replay.speed)
         replay = replace(replay, access=client.access)
+        url = next(iter(replay.plan.queues.values())).url
+        if not replay.has_prompt_consumers and not may_change_visibility(client, url):
+            replay.plan.notes.append("The key may not change visibility, so every message is deleted at once.")
+            replay = replace(replay, has_prompt_consumers=True)
     with show_progress(tell, *driver_address(spark)) as address:
 
         def play(task: int, batches: Iterable[pa.RecordBatch]) -> Iterator[list[Observation]]:

@@ -26,6 +26,7 @@ from spark_jobs.clients.performance import Performance, measure_buckets, select_
 from spark_jobs.common.errors import JobError, NoJournal
 from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all
 from spark_jobs.journal.archive import connect, copy_files, describe_unreadable, is_archive
+from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.journal.pruning import TimeRange
 from spark_jobs.journal.reader import Journal, read_journal, select_alive
 from spark_jobs.journal.recent import list_keys
@@ -36,6 +37,7 @@ from spark_jobs.stores.live import now_ms
 EVENTS_MAX = 2_000
 """Of one message, whose body has to hold them."""
 _BEAT_MS = 10_000
+_OPEN_ENDS, _OPEN_MS = (GapKind.NO_END, GapKind.NO_LAST), 2 * _BEAT_MS
 _COPY = "struct(queue, delay_ms, events)"
 _CALLS = "array<struct<action string, failed long, buckets array<array<double>>>>"
 _NOT_REPEATED = {
@@ -102,7 +104,7 @@ def read_recording(journal: Journal, part: Selection, stage: str, source: str) -
     rows = collect_all(**_select_figures(events, publishes, alive, messages, entries, part))
     performance = _measure(rows)
     plan = Plan(_plan_queues(rows), _plan_topics(rows), frozenset(performance.actions))
-    plan.notes += _list_lacks(journal, rows)
+    plan.notes += _list_lacks(journal, rows, part)
     return Recording(plan, _group_calls(entries, rows["entries"][0]["first_ms"]), performance)
 
 
@@ -232,6 +234,7 @@ def _select_figures(
             *("count(*) AS messages", "sum(greatest(deliveries - 1, 0)) AS again", "count(to_queue) AS moved"),
             *[f"max({name}) AS {name}" for name in ("is_pool", "is_single_delivery", "to_queue", "deliveries")],
             f"count_if(delay_ms > {DELAY_S_MAX * 1_000}) AS far",
+            f"count_if(size(events) >= {EVENTS_MAX}) AS long",
             "min(delay_ms) AS delay_ms",
         ),
         "entries": entries.selectExpr(
@@ -311,19 +314,35 @@ def _plan_topics(rows: Rows) -> dict[str, TopicPlan]:
     return topics
 
 
-def _list_lacks(journal: Journal, rows: Rows) -> list[str]:
+def count_gaps(gaps: Sequence[Gap], since_ms: int, until_ms: int) -> int:
+    """Those that touch this time, without the open end of a server's last file: it may still be running."""
+    return sum(
+        (gap.from_ms or 0) <= until_ms and (gap.until_ms or until_ms) >= since_ms
+        for gap in gaps
+        if gap.until_ms or gap.kind not in _OPEN_ENDS or (gap.from_ms or 0) + _OPEN_MS < until_ms
+    )
+
+
+def _list_lacks(journal: Journal, rows: Rows, part: Selection) -> list[str]:
     whole, events = journal.integrity, {row["event"]: row for row in rows["events"]}
     undefined = {row["queue"] for row in rows["queues"]} - {row["queue"] for row in rows["definitions"]}
     moved_back = events.get(EventName.MOVED, {}).get("count", 0) - sum(row["moved"] for row in rows["queues"])
+    [entries] = rows["entries"]
     counts = [
         *((events[kind]["count"], *words, "not repeated") for kind, words in _NOT_REPEATED.items() if kind in events),
         (moved_back, "move of an older message is", "moves of older messages are", "not repeated"),
         (rows["webhooks"][0]["copies"], "copy for a webhook is", "copies for webhooks are", "not repeated"),
         (sum(row["pops"] for row in events.values()), "pop is", "pops are", "played as a receive and a delete"),
         (sum(row["far"] for row in rows["queues"]), "delay is", "delays are", "cut to 15 minutes"),
-        (rows["entries"][0]["large"], "publish is", "publishes are", "cut to 256 KiB"),
+        (sum(row["long"] for row in rows["queues"]), "message is", "messages are", f"cut to {EVENTS_MAX:,} events"),
+        (entries["large"], "publish is", "publishes are", "cut to 256 KiB"),
         (len(undefined), "queue has", "queues have", "no recorded settings: they are inferred from the events"),
-        (len([gap for gap in whole.gaps if gap.from_ms and gap.until_ms]), "gap is", "gaps are", "in the journal"),
+        (
+            count_gaps(whole.gaps, part.since_ms or entries["first_ms"], entries["last_ms"]),
+            "gap is",
+            "gaps are",
+            "in the journal",
+        ),
     ]
     notes = [f"{counted(count, one, many)} {what}." for count, one, many, what in counts if count]
     if whole.sampled > 1:

@@ -87,6 +87,15 @@ def _scale_rate(rate: int, speed: float) -> int:
     return min(1_000_000, math.ceil(rate * speed))
 
 
+def may_change_visibility(client: LossyClient, url: str) -> bool:
+    """False if the server denies it to the client's key."""
+    try:
+        client.call("ChangeMessageVisibility", {"QueueUrl": url, "ReceiptHandle": "none", "VisibilityTimeout": 0})
+    except (CallRejected, OutcomeUnknown) as error:
+        return "AccessDenied" not in str(error)
+    return True
+
+
 def has_pool(client: LossyClient, url: str) -> bool:
     """Whether the server treats the queue as a pool."""
     return try_call(client, "ListTenants", QueueUrl=url, LimitsOnly=True)

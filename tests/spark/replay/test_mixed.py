@@ -123,6 +123,27 @@ def test_the_part_of_sqs_is_replayed_against_elasticmq(journal, tmp_path):
     assert answer["notes"] == ["The target did not take the settings of a pool, for 1 queue.", NO_TOPICS]
 
 
+def test_a_key_that_may_only_create_send_receive_and_delete_still_replays(journal, tmp_path, monkeypatch):
+    actions = "CreateQueue", "ListQueues", "DeleteQueue", "SendMessage", "ReceiveMessage", "DeleteMessage"
+    allow = {"Effect": "Allow", "Action": [f"sqs:{one}" for one in actions], "Resource": "*"}
+    (tmp_path / "policy").write_text(json.dumps({"Version": "2012-10-17", "Statement": [allow]}))
+    for words in (f"user add ci --policy {tmp_path}/policy", "key add ci --id AKIACI --secret-stdin"):
+        command = [sys.executable, "-m", "cqs", *words.split(), "--data-dir", tmp_path / "data"]
+        subprocess.run(command, input=b"s" * 40, check=True)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIACI")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "s" * 40)
+    server = ServerProcess(tmp_path / "data", "--auth", "enforced")
+    server.start()
+    try:
+        code, figures = replay(journal, tmp_path / "out", "--endpoint", server.url)
+    finally:
+        server.stop()
+
+    answer = figures["performance"]
+    assert (code, answer["run"]["errors"], answer["run"]["sent"]) == (0, 0, COUNTS["sent"])
+    assert any("may not change visibility" in note for note in answer["notes"])
+
+
 def test_a_part_is_chosen_from_a_journal_url(spark, journal, tmp_path):
     shutil.copytree(journal, tmp_path / f"bucket/{datetime.now(UTC):%Y-%m-%d/%H}")
     texts = [text for path in journal.glob("*.gz") for text in gzip.decompress(path.read_bytes()).splitlines()]

@@ -13,18 +13,21 @@ import pytest
 from cqs.events import Definition
 from spark_jobs.clients.performance import Latency, Pace, Performance, judge_pace, measure_buckets
 from spark_jobs.common.errors import EndpointFailed
+from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.replay import load_clients, recorded
-from spark_jobs.replay.caller import Caller, Replay
+from spark_jobs.replay.caller import Caller, Item, Replay
 from spark_jobs.replay.connection import Access
 from spark_jobs.replay.lossy_client import LossyClient
+from spark_jobs.replay.notes import Note
 from spark_jobs.replay.plan import Call, Copy, Entry, Plan, QueuePlan, TopicPlan
 from spark_jobs.replay.producer import Producer
 from spark_jobs.replay.progress import await_start, measure_quiet_s, show_progress
+from spark_jobs.replay.recording import count_gaps
 from spark_jobs.replay.resources import create_resources
 from spark_jobs.replay.scheduler import Scheduler
 from spark_jobs.replay.script import Event, build_attempts
 from tests.sdk.server_process import ServerProcess
-from tests.spark.replay.stranger import refuse, serve
+from tests.spark.replay.stranger import refuse, respond, serve
 
 FAILED = [Event(0, "received", 30_000), Event(40, "hidden", 40)]
 TIMED_OUT = [Event(50, "received", 30_050)]
@@ -136,6 +139,50 @@ def test_refusals_and_unreadable_calls_end_the_task(monkeypatch):
             play(replay, read_calls())
 
 
+def test_what_a_producer_leaves_out_is_noted():
+    queues = {f"1/{number}": QueuePlan(Definition("1/a"), number=number) for number in range(20)}
+    copies, seen = [Copy(name, 0, FAILED * 1_000) for name in queues], []
+    with serve(lambda *_: respond({"MessageId": "1"})) as url:
+        plan = Plan(queues, {"t": TopicPlan(list(queues), arn="arn:t")})
+        with closing(Caller(Replay("run", plan, [url], Access()), seen.append)) as caller:
+            producer = Producer(caller, None, start_s := time.monotonic() - 300)
+            producer._make(Call(1, [Entry(0, 9, copies[:1], first_ms=0)], key="g"), start_s, 0)
+            [(_, _, [item])] = producer._list_requests(Call(0, [Entry(1, 9, copies, 200_000)], "t"))
+
+    assert {one.outcome for one in seen} == set(Note) - {Note.PAUSE}
+    assert len(item.members["Message"]) < 1_000
+
+
+@pytest.mark.parametrize(
+    ("action", "answer"),
+    [("SendMessage", {}), ("SendMessageBatch", {"Successful": [{"Id": "0"}]}), ("SendMessageBatch", {"Failed": 7})],
+)
+def test_a_send_without_an_id_is_not_acknowledged(monkeypatch, action, answer):
+    monkeypatch.setattr(load_clients, "PATIENCE_S", 0)
+    item, seen = Item({}, [{"client": "s", "queue": "a", "event": "send"}]), []
+    with serve(lambda *_: respond(answer)) as url:
+        caller = Caller(Replay("run", Plan({}), [url], Access()), seen.append)
+        with closing(caller), pytest.raises(EndpointFailed):
+            caller.call(action, {}, [item], {}, must_succeed=True)
+
+    assert [one.outcome for one in seen] == ["unknown"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "from_ms", "until_ms", "count"),
+    [
+        (GapKind.UNREADABLE, None, None, 1),
+        (GapKind.NO_JOURNAL, 50_000, None, 1),
+        (GapKind.NO_END, 150_000, None, 1),
+        (GapKind.NO_END, 199_000, None, 0),
+        (GapKind.NO_PREDECESSOR, None, 90_000, 0),
+        (GapKind.MISSING, None, 150_000, 1),
+    ],
+)
+def test_a_gap_counts_if_it_touches_the_replayed_time(kind, from_ms, until_ms, count):
+    assert count_gaps([Gap(kind, "", "", "", None, from_ms, until_ms)], 100_000, 200_000) == count
+
+
 def test_a_job_that_waits_holds_up_only_those_of_its_key():
     gate, done = threading.Event(), []
     with closing(Scheduler(4)) as scheduler:
@@ -187,6 +234,8 @@ def test_who_fell_behind(changes, pace):
     usual = Performance(**dict.fromkeys(Performance.__struct_fields__, 1) | {"actions": {"a": Latency(1_000, 1, 1)}})
 
     assert judge_pace(msgspec.structs.replace(usual, **changes), usual, 1)[0] is pace
+    if changes.get("wait_p99_ms"):
+        assert judge_pace(msgspec.structs.replace(usual, **changes), usual, 1, has_paused=True)[0] is Pace.GENERATOR
 
 
 def test_a_recorded_percentile_is_the_bound_of_its_bucket():

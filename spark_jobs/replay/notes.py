@@ -1,0 +1,42 @@
+"""The ways in which a task may depart from the recording. It records each as an observation, and the report counts
+them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from cqs.util.plural import counted
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+EVENT = "note"
+
+
+class Note(StrEnum):
+    LATE_DUPLICATE = "late duplicate"
+    LARGE_ATTRIBUTES = "large attributes"
+    LONG_SCRIPT = "long script"
+    GROUP_WAIT = "group wait"
+    PAUSE = "pause"
+
+
+_TEXTS = {
+    Note.LATE_DUPLICATE: "A repeated send was left out, because the deduplication window was about to end",
+    Note.LARGE_ATTRIBUTES: "A message's attributes were cut to half the largest size",
+    Note.LONG_SCRIPT: "A message was deleted at once, because its recorded attempts do not fit in its body",
+    Note.GROUP_WAIT: "A send waited over a second for earlier ones of its FIFO group, which a replay sends one by one",
+    Note.PAUSE: "A task put off a receive, because it held too many messages",
+}
+
+
+def count_notes(seen: DataFrame) -> dict[Note, int]:
+    """From a run's observations."""
+    return {Note(kind): count for kind, count in seen.where(f"event = '{EVENT}'").groupBy("outcome").count().collect()}
+
+
+def describe_notes(counts: Mapping[Note, int]) -> list[str]:
+    """One sentence for each kind."""
+    return [f"{text} ({counted(counts[kind], 'time')})." for kind, text in _TEXTS.items() if kind in counts]
