@@ -38,6 +38,9 @@ PACKAGES = {
     "pg_ctlcluster": "postgresql",
     "/usr/sbin/pgbouncer": "pgbouncer",
     "/usr/sbin/haproxy": "haproxy",
+    "/usr/sbin/nft": "nftables",
+    "/usr/sbin/nginx": "nginx",
+    "openssl": "openssl",
 }
 
 

@@ -12,6 +12,8 @@ PARTS = {
     # Alone: beside other rings on two cores, the small queue would wait for them, and not for the flood.
     "drills-overload": r"drills/test_overload\.py",
     "drills": r"drills/|soak/|crash/",
+    "hosts": r"hosts/",
+    "kubernetes": r"kubernetes/",
     "simulation": r"simulation/",
     "spark": r"spark/",
     "sdk-cluster": r"sdk/behaviour/.*[\[-]cluster",
