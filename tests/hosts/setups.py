@@ -64,7 +64,7 @@ class _Setup:
         self.url = self.balancer.url
         common = {
             "CQS_HOST": "0.0.0.0",
-            "CQS_AUTH": "open",
+            "CQS_OPEN_TO_NETWORK": "true",
             "CQS_LOG_FORMAT": "json",
             "CQS_MASTER_KEY": base64.b64encode(secrets.token_bytes(32)).decode(),
             "CQS_PUBLIC_URL": self.url,
