@@ -38,12 +38,14 @@ test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centr
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)
 
-docs: $(VENV)/.serve ## write the generated pages of docs/reference
+docs: $(VENV)/.serve ## write the generated pages of docs/reference, and the settings in the chart's schema
 	$(VENV)/bin/cqs config --format markdown > docs/reference/configuration.md
 	$(VENV)/bin/cqs metrics --format markdown > docs/reference/metrics.md
 	$(PY) -m cqs.config.queue_reference > docs/reference/queue-options.md
+	$(PY) -m deploy.helm.schema
 
-kubernetes: $(VENV)/.serve ## write deploy/kubernetes from the Helm chart (needs helm)
+kubernetes: $(VENV)/.serve ## write the settings into the Helm chart's schema, and deploy/kubernetes from the chart (needs helm)
+	$(PY) -m deploy.helm.schema
 	$(PY) -m deploy.helm.manifests
 
 site: $(VENV)/.docs ## build the manual as a searchable site in build/site, and check its links

@@ -4,7 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: "cqs"
-  labels: {app: "cqs"}
+  labels: {"app":"cqs"}
 spec:
   selector: {app: "cqs"}
   ports: [{name: sqs, port: 9324, targetPort: sqs}]
@@ -26,7 +26,7 @@ spec:
   selector: {matchLabels: {app: "cqs"}}
   template:
     metadata:
-      labels: {app: "cqs"}
+      labels: {"app":"cqs"}
       annotations:
         prometheus.io/port: "9324"
         prometheus.io/scheme: http
@@ -35,7 +35,7 @@ spec:
       # Longer than any preStop and the default stop_timeout, in which requests in progress are finished.
       terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
-      securityContext: {runAsNonRoot: true, runAsUser: 999, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {"fsGroup":999,"runAsNonRoot":true,"runAsUser":999,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: cqs
           image: "registry.invalid/cqs:0.5.0"
@@ -53,7 +53,8 @@ spec:
           resources:
             requests: {cpu: "1", memory: 512Mi}
             limits: {memory: 2Gi}
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]}}
+          # No subPath: Kubernetes would not renew the files of a Secret.
           volumeMounts:
             - {name: data, mountPath: /var/lib/cqs}
             - {name: secrets, mountPath: /etc/cqs, readOnly: true}

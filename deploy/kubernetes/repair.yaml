@@ -18,7 +18,7 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
-          securityContext: {runAsNonRoot: true, runAsUser: 999, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+          securityContext: {"fsGroup":999,"runAsNonRoot":true,"runAsUser":999,"seccompProfile":{"type":"RuntimeDefault"}}
           containers:
             - name: repair
               image: "cassandra:5.0"
@@ -39,7 +39,7 @@ spec:
               resources:
                 requests: {cpu: 100m, memory: 256Mi}
                 limits: {memory: 512Mi}
-              securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+              securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]}}
               volumeMounts: [{name: secrets, mountPath: /etc/cqs-repair, readOnly: true}]
           volumes:
             - name: secrets

@@ -3,6 +3,10 @@
 # embedded: one server with a volume. pair: two servers on PostgreSQL. cluster: API nodes on Cassandra and Redis.
 setup: embedded
 
+# The name of the Service and the servers. Empty: that of the release, or RELEASE-cqs in a subchart that is given the
+# value `enabled`. Under another name, one server gets another, empty volume.
+fullnameOverride: ""
+
 image:
   # Required: where you have pushed the image, without its tag.
   repository: ""
@@ -19,7 +23,7 @@ config: ""
 
 # A Secret that you create. It is mounted at /etc/cqs.
 secret:
-  # Empty: the name of the release.
+  # Empty: the name of the Service.
   name: ""
   # Settings that name a file, each with its key in the Secret; null removes one. A pair also reads the key `postgres`.
   files:
@@ -37,6 +41,23 @@ storage:
   # Empty: the default class.
   className: ""
 
+service:
+  # ClusterIP, NodePort or LoadBalancer. Empty: ClusterIP.
+  type: ""
+  labels: {}
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+embedded:
+  # Empty: OrderedReady, with a hook by which Helm replaces a pod that can't start. Parallel needs no hook, so choose it
+  # with Argo CD or `helm template`. OrderedReady leaves the hook out. An upgrade can't change to or from Parallel.
+  podManagementPolicy: ""
+
+pair:
+  # Deployment or StatefulSet. Empty: Helm keeps what is installed, and installs a Deployment. Argo CD and
+  # `helm template` can't see what is installed, and render a StatefulSet.
+  kind: ""
+
 cluster:
   nodes: 3
   # Copies in each data centre, such as {dc1: 3}. With it, Helm runs `cqs schema apply` before an install or upgrade.
@@ -47,7 +68,7 @@ cluster:
     # Every Cassandra node of every data centre. They must accept JMX from other pods (LOCAL_JMX=no), with a login.
     hosts: []
     user: cqs
-    # A Secret whose key jmx-password holds "USER PASSWORD". Empty: the name of the release, followed by -repair.
+    # A Secret whose key jmx-password holds "USER PASSWORD". Empty: the name of the Service, followed by -repair.
     secretName: ""
     # Half of the default gc_grace.
     schedule: "0 */2 * * *"
@@ -93,6 +114,25 @@ affinity: {}
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
+# Labels of all objects and pods.
+commonLabels: {}
+priorityClassName: ""
+# Where the platform assigns the ids, as OpenShift does, set runAsUser and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  fsGroup: 999
+  seccompProfile: {type: RuntimeDefault}
+# Of the chart's own containers.
+securityContext:
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
+# For the servers' pods, in the form of Kubernetes. The job that applies a cluster's schema gets the volumes too.
+extraVolumes: []
+extraVolumeMounts: []
+extraContainers: []
+extraInitContainers: []
 serviceAccountName: ""
 # More variables, in the form of Kubernetes, such as {name: PGCONNECT_TIMEOUT, value: "5"}.
 env: []

@@ -7,11 +7,25 @@
 
 {{- define "cqs.scheme" }}{{ ternary "https" "http" .Values.tls.enabled }}{{ end }}
 
-{{- define "cqs.secret" }}{{ .Values.secret.name | default .Release.Name | quote }}{{ end }}
+{{- define "cqs.secret" }}{{ .Values.secret.name | default (include "cqs.name" .) | quote }}{{ end }}
+
+{{/* `helm upgrade --reuse-values` brings no defaults for values that an older chart lacked, so these repeat them. */}}
+{{- define "cqs.securityContext" }}
+{{- $usual := dict "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
+{{- mergeOverwrite $usual (.Values.securityContext | default dict) | toJson }}
+{{- end }}
+
+{{- define "cqs.podSecurityContext" }}
+{{- $usual := dict "runAsNonRoot" true "runAsUser" 999 "fsGroup" 999 "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- .Values.podSecurityContext | default $usual | toJson }}
+{{- end }}
 
 {{- define "cqs.podDefaults" -}}
 automountServiceAccountToken: false
-securityContext: {runAsNonRoot: true, runAsUser: 999, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+securityContext: {{ include "cqs.podSecurityContext" . }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.serviceAccountName }}
 serviceAccountName: {{ quote . }}
 {{- end }}
@@ -35,13 +49,17 @@ tolerations: {{ toJson . }}
 {{- with (.Values.audit).url }}
 {{- /* The usual journal_max would fill the volume of one server, or get a pod evicted. */}}
 {{- $_ := merge $all (dict "journal" "full" "journal_url" . "journal_max" "1GB") }}
-{{- $_ := set $all "audit_url" (printf "http://%s-audit:9325" $.Release.Name) }}
+{{- $_ := set $all "audit_url" (printf "http://%s-audit:9325" (include "cqs.name" $)) }}
 {{- end }}
 {{- range $name, $key := .Values.secret.files }}{{ $_ := set $all $name (print "/etc/cqs/" $key) }}{{ end }}
 {{- range $name, $value := .Values.settings }}{{ $_ := set $all $name $value }}{{ end }}
 {{- range $name, $value := $all }}
 {{- /* Helm would print a large number as 1e+06, and Kubernetes would expand $(NAME). */}}
-{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+{{- if kindIs "slice" $value }}
+{{- $items := list }}
+{{- range $value }}{{ $items = append $items (ternary . (toJson .) (kindIs "string" .)) }}{{ end }}
+{{- $value = join "," $items }}
+{{- end }}
 {{- if not (kindIs "string" $value) }}{{ $value = toJson $value }}{{ end }}
 - {name: CQS_{{ upper $name }}, value: {{ replace "$" "$$" $value | quote }}}
 {{- end }}
@@ -62,7 +80,7 @@ tolerations: {{ toJson . }}
 {{- end }}
 {{- with .Values.config }}{{ $_ := set $annotations "checksum/config" (sha256sum .) }}{{ end -}}
 metadata:
-  labels: {app: {{ quote .Release.Name }}}
+  labels: {{ include "cqs.labels" (list (dict "app" (include "cqs.name" .)) .Values.podLabels .Values.commonLabels) }}
   {{- with $annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -70,7 +88,7 @@ spec:
   # Longer than any preStop and the default stop_timeout, in which requests in progress are finished.
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | int }}
   {{- include "cqs.podDefaults" . | nindent 2 }}
-  {{- $apart := printf "{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: %q}}}" .Release.Name }}
+  {{- $apart := printf "{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: %q}}}" (include "cqs.name" .) }}
   {{- if .Values.affinity }}
   affinity: {{ toJson .Values.affinity }}
   {{- else if $isPair }}
@@ -84,6 +102,9 @@ spec:
       preferredDuringSchedulingIgnoredDuringExecution:
         - weight: 100
           podAffinityTerm: {{ $apart }}
+  {{- end }}
+  {{- with .Values.extraInitContainers }}
+  initContainers: {{ toJson . }}
   {{- end }}
   containers:
     - name: cqs
@@ -138,7 +159,8 @@ spec:
         requests: {cpu: "1", memory: {{ ternary "256Mi" "512Mi" $isCluster }}}
         limits: {memory: {{ ternary "1Gi" "2Gi" $isCluster }}}
       {{- end }}
-      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+      securityContext: {{ include "cqs.securityContext" . }}
+      # No subPath: Kubernetes would not renew the files of a Secret.
       volumeMounts:
         - {name: data, mountPath: /var/lib/cqs}
         - {name: secrets, mountPath: /etc/cqs, readOnly: true}
@@ -148,7 +170,16 @@ spec:
         {{- if .Values.config }}
         - {name: config, mountPath: /etc/cqs-config, readOnly: true}
         {{- end }}
+        {{- range .Values.extraVolumeMounts }}
+        - {{ toJson . }}
+        {{- end }}
+    {{- range .Values.extraContainers }}
+    - {{ toJson . }}
+    {{- end }}
   volumes:
+    {{- range .Values.extraVolumes }}
+    - {{ toJson . }}
+    {{- end }}
     {{- if or $isPair $isCluster }}
     - {name: data, emptyDir: {}}
     {{- end }}
@@ -157,6 +188,6 @@ spec:
     - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
     {{- end }}
     {{- if .Values.config }}
-    - {name: config, configMap: {name: {{ quote .Release.Name }}}}
+    - {name: config, configMap: {name: {{ include "cqs.name" . | quote }}}}
     {{- end }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- if (.Values.audit).url }}
 {{- $audit := .Values.audit }}
 {{- /* A label of its own keeps the pod out of the servers' Service, budget, affinity and monitor. */}}
-{{- $name := print .Release.Name "-audit" }}
+{{- $name := print (include "cqs.name" .) "-audit" }}
 {{- $token := .Values.secret.files.metrics_token_file }}
 {{- $annotations := deepCopy .Values.podAnnotations }}
 {{- if not .Values.prometheus.podMonitor }}
@@ -12,7 +12,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "cqs.labels" (list (dict "app" $name) .Values.commonLabels) }}
 spec:
   clusterIP: None
   selector: {app: {{ $name }}}
@@ -22,6 +22,9 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  {{- with $.Values.commonLabels }}
+  labels: {{ toJson . }}
+  {{- end }}
 spec:
   # Do not raise: the state belongs to one process.
   replicas: 1
@@ -40,7 +43,7 @@ spec:
   selector: {matchLabels: {app: {{ $name }}}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      labels: {{ include "cqs.labels" (list (dict "app" $name) .Values.podLabels .Values.commonLabels) }}
       annotations: {{ toJson $annotations }}
     spec:
       {{- include "cqs.podDefaults" . | nindent 6 }}
@@ -70,7 +73,7 @@ spec:
           ports: [{name: metrics, containerPort: 9325}]
           readinessProbe: {tcpSocket: {port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
           resources: {{ toJson $audit.resources }}
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          securityContext: {{ include "cqs.securityContext" . }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/cqs}
       {{- with $token }}
@@ -88,7 +91,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{ toJson .Values.prometheus.labels }}
+  labels: {{ include "cqs.labels" (list .Values.prometheus.labels .Values.commonLabels) }}
 spec:
   selector: {matchLabels: {app: {{ $name }}}}
   jobLabel: app

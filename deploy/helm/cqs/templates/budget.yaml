@@ -2,8 +2,11 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "cqs.name" . | quote }}
+  {{- with $.Values.commonLabels }}
+  labels: {{ toJson . }}
+  {{- end }}
 spec:
   maxUnavailable: 1
-  selector: {matchLabels: {app: {{ quote .Release.Name }}}}
+  selector: {matchLabels: {app: {{ include "cqs.name" . | quote }}}}
 {{- end }}

@@ -1,8 +1,8 @@
 {{- /* Renders nothing. Refuses values that would be ignored, reveal a secret, or contradict the manifests. */}}
 {{- $settings := .Values.settings }}
 {{- $given := concat (keys $settings) (keys .Values.secret.files) }}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" .Release.Name) }}
-{{- fail "The release's name becomes a Service's: begin with a letter, and use at most 45 letters, digits and hyphens." }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" (include "cqs.name" .)) }}
+{{- fail "The release's name, or fullnameOverride, becomes a Service's: begin with a letter, and use at most 45 letters, digits and hyphens." }}
 {{- end }}
 {{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
 {{- fail "image.repository ends in a tag or a digest. Put that in image.tag, as TAG or TAG@DIGEST." }}
@@ -52,6 +52,19 @@
 {{- else if or .secretName .image .args (.storage).className }}
 {{- fail "The values below audit need audit.url." }}
 {{- end }}
+{{- end }}
+{{- if eq (toString .Values.enabled) "false" }}
+{{- fail "enabled: false needs a parent chart that names it as the condition of this dependency." }}
+{{- end }}
+{{- if and (.Values.pair).kind (ne .Values.setup "pair") }}{{ fail "pair.kind needs setup: pair." }}{{ end }}
+{{- if and (.Values.embedded).podManagementPolicy (ne .Values.setup "embedded") }}
+{{- fail "embedded.podManagementPolicy needs setup: embedded." }}
+{{- end }}
+{{- range list .Values.commonLabels .Values.podLabels (.Values.service).labels }}
+{{- if hasKey (default dict .) "app" }}{{ fail "The chart selects its pods by the label app; remove it." }}{{ end }}
+{{- end }}
+{{- if and (.Values.service).loadBalancerSourceRanges (ne (toString (.Values.service).type) "LoadBalancer") }}
+{{- fail "service.loadBalancerSourceRanges needs service.type: LoadBalancer." }}
 {{- end }}
 {{- /* The jobs do not read that file, and the probes and the volume would not follow it. */}}
 {{- with regexFind `(?m)^[ \t]*(cassandra[\w-]*|port|data[_-]dir|tls[_-](cert|key))[ \t]*=` .Values.config }}

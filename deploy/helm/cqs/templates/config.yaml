@@ -2,7 +2,10 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ quote $.Release.Name }}
+  name: {{ include "cqs.name" $ | quote }}
+  {{- with $.Values.commonLabels }}
+  labels: {{ toJson . }}
+  {{- end }}
 data:
   cqs.toml: {{ toJson . }}
 {{- end }}

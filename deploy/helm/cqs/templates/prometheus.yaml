@@ -2,10 +2,10 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ quote .Release.Name }}
-  labels: {{ toJson .Values.prometheus.labels }}
+  name: {{ include "cqs.name" . | quote }}
+  labels: {{ include "cqs.labels" (list .Values.prometheus.labels .Values.commonLabels) }}
 spec:
-  selector: {matchLabels: {app: {{ quote .Release.Name }}}}
+  selector: {matchLabels: {app: {{ include "cqs.name" . | quote }}}}
   # The job is named after the release.
   jobLabel: app
   podMetricsEndpoints:
@@ -24,8 +24,8 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ quote .Release.Name }}
-  labels: {{ toJson .Values.prometheus.labels }}
+  name: {{ include "cqs.name" . | quote }}
+  labels: {{ include "cqs.labels" (list .Values.prometheus.labels .Values.commonLabels) }}
 spec:
-  {{- .Files.Get "alerts.yml" | replace `job="cqs` (print `job="` .Release.Name) | nindent 2 }}
+  {{- .Files.Get "alerts.yml" | replace `job="cqs` (print `job="` (include "cqs.name" .)) | nindent 2 }}
 {{- end }}

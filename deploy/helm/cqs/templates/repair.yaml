@@ -4,7 +4,10 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ .Release.Name }}-repair
+  name: {{ include "cqs.name" . }}-repair
+  {{- with $.Values.commonLabels }}
+  labels: {{ toJson . }}
+  {{- end }}
 spec:
   schedule: {{ quote $repair.schedule }}
   timeZone: Etc/UTC
@@ -15,6 +18,10 @@ spec:
       activeDeadlineSeconds: {{ int $repair.deadlineSeconds }}
       backoffLimit: 3
       template:
+        {{- if or .Values.podLabels .Values.commonLabels }}
+        metadata:
+          labels: {{ include "cqs.labels" (list .Values.podLabels .Values.commonLabels) }}
+        {{- end }}
         spec:
           restartPolicy: Never
           {{- include "cqs.podDefaults" . | nindent 10 }}
@@ -38,9 +45,9 @@ spec:
               resources:
                 requests: {cpu: 100m, memory: 256Mi}
                 limits: {memory: 512Mi}
-              securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+              securityContext: {{ include "cqs.securityContext" . }}
               volumeMounts: [{name: secrets, mountPath: /etc/cqs-repair, readOnly: true}]
           volumes:
             - name: secrets
-              secret: {secretName: {{ $repair.secretName | default (print .Release.Name "-repair") | quote }}, defaultMode: 0440}
+              secret: {secretName: {{ $repair.secretName | default (print (include "cqs.name" .) "-repair") | quote }}, defaultMode: 0440}
 {{- end }}

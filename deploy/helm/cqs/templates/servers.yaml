@@ -1,14 +1,24 @@
+{{- $kind := include "cqs.kind" . -}}
 apiVersion: apps/v1
-kind: {{ ternary "Deployment" "StatefulSet" (eq .Values.setup "cluster") }}
+kind: {{ $kind }}
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "cqs.name" . | quote }}
+  {{- with $.Values.commonLabels }}
+  labels: {{ toJson . }}
+  {{- end }}
 spec:
   {{- if eq .Values.setup "cluster" }}
   replicas: {{ int .Values.cluster.nodes }}
   strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  {{- else if eq $kind "Deployment" }}
+  replicas: 2
+  # A third pod would find no place on two machines. A pod that is not ready goes first, and the last ready one stays.
+  strategy: {rollingUpdate: {maxUnavailable: 1, maxSurge: 0}}
+  # Time for an updated pod to rehearse a takeover.
+  minReadySeconds: 15
   {{- else if eq .Values.setup "pair" }}
   replicas: 2
-  serviceName: {{ .Release.Name }}-servers
+  serviceName: {{ include "cqs.name" . }}-servers
   podManagementPolicy: Parallel
   # Time for an updated pod to rehearse a takeover. With Parallel, some versions of Kubernetes ignore it, and only the
   # other pod's preStop gives that time.
@@ -16,7 +26,10 @@ spec:
   {{- else }}
   # Do not raise: the data belongs to one process.
   replicas: 1
-  serviceName: {{ quote .Release.Name }}
+  serviceName: {{ include "cqs.name" . | quote }}
+  {{- with (.Values.embedded).podManagementPolicy }}
+  podManagementPolicy: {{ . }}
+  {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -27,6 +40,6 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
   {{- end }}
-  selector: {matchLabels: {app: {{ quote .Release.Name }}}}
+  selector: {matchLabels: {app: {{ include "cqs.name" . | quote }}}}
   template:
     {{- include "cqs.server" . | nindent 4 }}
