@@ -147,13 +147,20 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
     check_workers(config)
     spawned = backends.start_private_redis(config)
     shared = backends.resolve_private_redis(loaded, spawned)
+
+    def tick() -> None:
+        if spawned is not None:
+            spawned.restart_if_dead()
+        if certificate is not None:
+            certificate.reload_if_renewed()  # Workers that start later inherit it.
+
     supervisor = Supervisor(
         lambda worker: _run_one(shared, sockets, certificate, worker),
         config.clustering.workers,
         config.bounds.stop_timeout_ms / 1_000,
         lambda banner: announce(banner, config.logging.log_format, workers=config.clustering.workers),
         reload=_build_reload(config, certificate),
-        tick=spawned.restart_if_dead if spawned is not None else None,
+        tick=tick,
     )
     try:
         code = supervisor.run()
@@ -266,7 +273,9 @@ async def serve(
     backend = backends.build_backend(loaded.config, clock)
     uploader = wiring.build_uploader(loaded.config, SystemClock())
     process = _Process(loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader)
-    async with uploader or contextlib.nullcontext():
+    async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
+        if certificate is not None:
+            stack.callback(asyncio.create_task(keep_running(SystemClock(), certificate.follow_renewals)).cancel)
         if backend.election is None:
             code = await _serve_store(process, backend)
         else:
@@ -553,14 +562,8 @@ def _build_reload(config: Config, certificate: Certificate | None) -> Callable[[
 
 def _reload(certificate: Certificate | None) -> None:
     """On SIGHUP. If the files are unusable, logs that, and the server keeps the current certificate."""
-    if certificate is None:
-        return
-    try:
-        certificate.reload()
-    except ConfigError as error:
-        _log.error("certificate_not_reloaded", reason=str(error))
-    else:
-        _log.info("certificate_reloaded")
+    if certificate is not None:
+        certificate.try_reload()
 
 
 async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refused: list[str]) -> None:

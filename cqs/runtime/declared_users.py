@@ -1,10 +1,11 @@
-"""Applies the users file before the server accepts requests, and again at each SIGHUP. The rules are those of
-`cqs.auth.users_sync`."""
+"""Applies the users file before the server accepts requests, and again at each SIGHUP and each renewal of its mounted
+Secret. The rules are those of `cqs.auth.users_sync`."""
 
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 
 import structlog
 
@@ -17,7 +18,9 @@ from cqs.config import Config
 from cqs.config.values import with_home
 from cqs.errors import ConfigError, CqsError
 from cqs.runtime.backends import find_backend
+from cqs.runtime.mounted_files import POLL_S, MountedFiles
 from cqs.service.engine import Engine
+from cqs.util.aio import with_timeout
 
 RETRY_S = 5.0
 _ACTION = "ApplyUsersFile"
@@ -41,13 +44,20 @@ async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) 
 
 @dataclass
 class Reloader:
-    """Reloads the file, if there is one, whenever that is `requested`. `trouble` says what is not in effect."""
+    """Reloads the file, if there is one, whenever that is `requested` or its Secret is renewed. `trouble` says what is
+    not in effect."""
 
     config: Config
     accounts: Accounts
     engine: Engine
     requested: asyncio.Event
     trouble: str = ""
+    _mounted: MountedFiles = field(init=False)
+    _has_had_content: bool = field(init=False, default=False)
+
+    def __post_init__(self) -> None:
+        name = self.config.security.users_file
+        self._mounted = MountedFiles(with_home(name)) if name else MountedFiles()
 
     async def start(self) -> None:
         """Applies the file, or leaves that to `run` if others keep changing users. Raises as `apply`."""
@@ -59,8 +69,7 @@ class Reloader:
     async def run(self) -> None:
         """A bad file is reported and changes nothing; a store that fails is tried again."""
         while self.config.security.users_file:
-            await self.requested.wait()
-            self.requested.clear()
+            await self._wait_for_change()
             try:
                 await self._declare()
             except CqsError as error:
@@ -74,8 +83,27 @@ class Reloader:
             else:
                 _log.info("users_file_reloaded")
 
+    async def _wait_for_change(self) -> None:
+        if not self._mounted:
+            await self.requested.wait()
+        while not (self._mounted.poll() or self.requested.is_set()):
+            with suppress(TimeoutError):
+                await with_timeout(POLL_S, self.requested.wait())
+        self.requested.clear()
+
+    def _refuse_emptied_secret(self) -> None:
+        """A script that fails to fill a Secret leaves an empty file, which is valid and would remove every user."""
+        path = with_home(self.config.security.users_file)
+        with suppress(OSError):  # `apply` reports it.
+            if path.read_bytes().strip():
+                self._has_had_content = True
+            elif self._has_had_content:
+                raise ConfigError(f"users_file: {path} is empty now; to declare no user, write `user = []`")
+
     async def _declare(self) -> None:
         """As `apply`, and logs what it changes and what still differs."""
+        if self._mounted:
+            self._refuse_emptied_secret()
         applying = apply(self.config, self.accounts, is_shared=find_backend(self.config).is_shared)
         differences = await self.engine.change_log.record(_build_actor(self.accounts), _ACTION, applying)
         for one in differences:

@@ -1,15 +1,16 @@
 """The listener's TLS context.
 
-Its certificate is reloaded on SIGHUP without interrupting connections.
+Its certificate is reloaded on SIGHUP, and when its mounted Secret is renewed, without interrupting connections.
 
     new connection ─► hello ─► the callback sets the current context ─► handshake with its certificate
-    SIGHUP         ─► a new context from the files becomes the current one, or (bad files) the old one stays
+    reload         ─► a new context from the files becomes the current one, or (bad files) the old one stays
 
 A context in use is never modified, so files that are only half written do no harm.
 """
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import hashlib
@@ -20,12 +21,16 @@ import time
 from datetime import UTC
 from pathlib import Path
 
+import structlog
+
 from cqs.config.settings import Listening
 from cqs.config.tls_files import find_pair, load_chain
 from cqs.errors import ConfigError
+from cqs.runtime.mounted_files import POLL_S, MountedFiles
 
 _DAY_S = 86_400
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)-----END")
+_log = structlog.get_logger("cqs.server")
 
 
 class Certificate:
@@ -35,6 +40,7 @@ class Certificate:
         """Raises ConfigError if the files are unusable."""
         self._cert = cert
         self._key = key
+        self._mounted = MountedFiles(cert, key)
         self._load()
         self.context = self._read()
         """For the listener."""
@@ -42,20 +48,44 @@ class Certificate:
         self.trouble = ""
         """Why the last reload failed, as a sentence; "" = it did not."""
 
-    def reload(self) -> None:
+    def reload(self, *, may_be_expired: bool = True) -> None:
         """Uses the files' current content for new connections. Raises ConfigError, and changes nothing then."""
         try:
-            self._load()
+            self._load(may_be_expired=may_be_expired)
             self.trouble = ""
         except ConfigError as error:
             self.trouble = f"The certificate was not reloaded, so the old one is in use: {error}"
             raise
 
-    def _load(self) -> None:
-        self._present, first = self._read(), _read_first(self._cert)
+    def try_reload(self, *, may_be_expired: bool = True) -> None:
+        """As `reload`, but logs the outcome and raises nothing."""
+        try:
+            self.reload(may_be_expired=may_be_expired)
+        except ConfigError as error:
+            _log.error("certificate_not_reloaded", reason=str(error))
+        else:
+            _log.info("certificate_reloaded")
+
+    def reload_if_renewed(self) -> None:
+        """Takes up what a mounted Secret has got since the last call, unless that is unusable or has expired."""
+        if self._mounted.poll():
+            self.try_reload(may_be_expired=False)
+
+    async def follow_renewals(self) -> None:
+        """Runs for ever if the files are those of a mounted Secret, and otherwise returns."""
+        while self._mounted:
+            self.reload_if_renewed()
+            await asyncio.sleep(POLL_S)
+
+    def _load(self, *, may_be_expired: bool = True) -> None:
+        context, first = self._read(), _read_first(self._cert)
+        expires_s = _read_expiry_s(first)
+        if expires_s < time.time() and not may_be_expired:
+            raise ConfigError(f"tls_cert: the certificate in {self._cert} has expired")
+        self._present = context
         self.fingerprint = hashlib.sha256(first).digest() if first else b""
         """SHA-256 of the certificate that new connections get."""
-        self.expires_s = _read_expiry_s(first)
+        self.expires_s = expires_s
         """Its end, in Unix time."""
 
     def _choose(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
