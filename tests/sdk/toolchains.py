@@ -12,6 +12,7 @@ go          examples/go/go.mod, go.sum                  Go's own caches; also a 
 micromamba  tests/sdk/clients/opentofu/packages.txt     build/opentofu
             tests/unit/deploy/actionlint.txt            build/actionlint
             tests/unit/deploy/helm_tools/packages.txt   build/helm
+            tests/kubernetes/packages.txt               build/kubernetes
 pip         tests/unit/deploy/helm_tools                build/kubernetes-schemas
 """
 
@@ -148,6 +149,12 @@ def java_11_folder() -> Path:
 def helm_folder() -> Path:
     """Returns the conda environment with bin/helm."""
     return _fetch_conda(HELM_TOOLS / "packages.txt", BUILD / "helm")
+
+
+@cache
+def kubernetes_folder() -> Path:
+    """Returns the conda environment with etcd, the control plane and Helm in bin/."""
+    return _fetch_conda(ROOT / "tests/kubernetes/packages.txt", BUILD / "kubernetes")
 
 
 @cache

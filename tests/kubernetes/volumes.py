@@ -1,0 +1,52 @@
+"""A pod's volumes, as folders."""
+
+from __future__ import annotations
+
+import base64
+import shutil
+import tempfile
+from pathlib import Path
+
+from tests.kubernetes.api import Api, Object
+
+
+def sync_volumes(api: Api, pod: Object, folder: Path) -> dict[str, Path]:
+    """Creates the volumes in `folder`, or brings them up to date. Returns their folders by name."""
+    namespace = f"/api/v1/namespaces/{pod['metadata']['namespace']}"
+    folders = {}
+    for volume in pod["spec"]["volumes"]:
+        path = folder / volume["name"]
+        path.mkdir(parents=True, exist_ok=True)
+        match volume:
+            case {"secret": {"secretName": name}}:
+                data = api.get(f"{namespace}/secrets/{name}")["data"]
+                files = {key: base64.b64decode(value) for key, value in data.items()}
+                _replace_files(path, files, volume["secret"]["defaultMode"])
+            case {"persistentVolumeClaim": {"claimName": name}}:
+                bound = api.get(f"{namespace}/persistentvolumeclaims/{name}")["spec"]["volumeName"]
+                path = Path(api.get(f"/api/v1/persistentvolumes/{bound}")["spec"]["hostPath"]["path"])
+            case _:
+                assert "emptyDir" in volume, f"the stand-in lacks this kind of volume: {volume}"
+        folders[volume["name"]] = path
+    return folders
+
+
+def _replace_files(folder: Path, files: dict[str, bytes], mode: int) -> None:
+    """Replaces all files at once, as the kubelet does. Only the link in the middle changes:
+
+    users.toml ──► ..data/users.toml        ..data ──► ..VERSION
+    """
+    current = folder / "..data"
+    former = current.resolve() if current.exists() else None
+    if former and files == {path.name: path.read_bytes() for path in former.iterdir()}:
+        return
+    version = Path(tempfile.mkdtemp(prefix="..", dir=folder))
+    for name, content in files.items():
+        (version / name).write_bytes(content)
+        (version / name).chmod(mode)
+        if not (folder / name).is_symlink():
+            (folder / name).symlink_to(f"..data/{name}")
+    (folder / "..data_tmp").symlink_to(version.name)
+    (folder / "..data_tmp").replace(current)
+    if former:
+        shutil.rmtree(former)
