@@ -148,7 +148,7 @@ def test_balancer_and_prometheus_know_every_node(services: dict[str, Any]) -> No
     balancer = (COMPOSE / "haproxy.cfg").read_text()
     scrapes = yaml.safe_load((COMPOSE / "prometheus.yml").read_text())["scrape_configs"]
 
-    assert set(re.findall(r"^ +server \S+ (\S+)$", balancer, re.MULTILINE)) == nodes
+    assert set(re.findall(r"^ +server \S+ (\S+)", balancer, re.MULTILINE)) == nodes
     assert "option httpchk GET /ready" in balancer
     assert set(scrapes[0]["static_configs"][0]["targets"]) == nodes
 
