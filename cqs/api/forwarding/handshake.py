@@ -18,7 +18,7 @@ import hashlib
 import hmac
 import secrets
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from typing import Any, NamedTuple, cast
@@ -28,6 +28,7 @@ from cqs.api.http.connection import FULL, IS_FORWARDED
 from cqs.api.http.connections import Connections
 from cqs.api.http.tls import TlsTransport
 from cqs.auth.encryption import Cipher, DecryptionFailed
+from cqs.util.resolver import RESOLVER, connect_first
 
 PREFACE = b"CQS-PEER/1 "
 HANDSHAKE_S_MAX = 2.0
@@ -71,11 +72,14 @@ def open_key(announced: bytes, master: Cipher | None) -> bytes:
 
 
 async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Opened:
-    """Needs a task. Raises OSError unless the server with this key answers within HANDSHAKE_S_MAX."""
+    """Needs a task. Raises OSError unless the server with this key answers within HANDSHAKE_S_MAX. The first look-up
+    of its name gets as long again, and no longer, since another of its URLs may need none."""
     parts, writer, nonce = urlsplit(url), None, _draw_nonce()
+    host = parts.hostname or ""
+    addresses = await RESOLVER.resolve(host, HANDSHAKE_S_MAX)
     try:
         async with asyncio.timeout(HANDSHAKE_S_MAX):
-            reader, writer = await _open(parts.hostname or "", parts.port or _PORTS[parts.scheme], parts.scheme)
+            reader, writer = await _open(addresses, host, parts.port or _PORTS[parts.scheme], parts.scheme)
             writer.write(PREFACE + nonce + _END)
             *said, proof = (await reader.readuntil(_END)).split()
         session = writer.get_extra_info("ssl_object")
@@ -93,13 +97,16 @@ async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Ope
     return Opened(reader, writer, said[1] == b"1")
 
 
-async def _open(host: str, port: int, scheme: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    if scheme != "https":
-        return await asyncio.open_connection(host, port)
+async def _open(
+    addresses: Sequence[str], host: str, port: int, scheme: str
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(reader)
+    if scheme != "https":
+        plain, _ = await connect_first(addresses, lambda: protocol, host, port)
+        return reader, asyncio.StreamWriter(plain, protocol, reader, loop)
     transport = TlsTransport(_TLS, lambda: protocol, host)
-    await loop.create_connection(lambda: transport, host, port)
+    await connect_first(addresses, lambda: transport, host, port)
     await transport.shake_hands()
     return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
 

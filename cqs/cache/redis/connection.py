@@ -36,6 +36,7 @@ from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import with_timeout
+from cqs.util.resolver import RESOLVER, connect_first
 
 Word = bytes | str | int | float
 Send = Callable[..., "asyncio.Future[Reply]"]
@@ -208,24 +209,27 @@ class Connection:
         while not self._is_closed:
             self._lost.clear()
             try:
+                addresses = () if self.address.path else await RESOLVER.resolve(self.address.host)
                 async with asyncio.timeout(self._timeout_s * 3):
-                    await self._connect()
+                    await self._connect(addresses)
                 pause_s = RECONNECT_MIN_S
                 first.set()
                 await self._lost.wait()
             except Exception as error:  # Even a bug, for example in a greeting, must not end the retries.
                 is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
-                self.give_up(in_words(error, self.address) or "timeout while connecting", is_refused=is_refused)
+                reason = in_words(error, self.address) or "timeout while connecting"
+                stale = "" if is_refused else RESOLVER.explain_stale(self.address.host)
+                self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
             first.set()
             await asyncio.sleep(self._rng.random() * pause_s)
             pause_s = min(pause_s * 2, RECONNECT_MAX_S)
 
-    async def _connect(self) -> None:
+    async def _connect(self, addresses: Sequence[str]) -> None:
         loop, where = self._loop, self.address
         if where.path:
             await loop.create_unix_connection(lambda: _Wire(self), where.path)
         else:
-            await loop.create_connection(lambda: _Wire(self), where.host, where.port, ssl=where.tls)
+            await connect_first(addresses, lambda: _Wire(self), where.host, where.port, where.tls)
         if where.password:
             await self._log_in()
         if where.database:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -17,6 +16,7 @@ from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
 from cqs.store.repair_status import RepairStatus
 from cqs.util.finding import Finding, Level, check_clock, error, ok, warning
 from cqs.util.plural import counted, plural
+from cqs.util.resolver import Unresolved
 
 COPIES_MIN = 3
 """With three, one may be lost and the other two still form a quorum."""
@@ -38,16 +38,15 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
             return [error(part, reason, "correct cassandra_user and cassandra_password")]
         if "_ssl.c" in reason:
             return [error(part, reason, "correct cassandra_tls, cassandra_tls_ca, _name, _cert and _key")]
+        if isinstance(failure.__cause__, Unresolved):
+            return [error(part, failure.__cause__.reason, failure.__cause__.remedy)]
         to_do = "start it, or correct its address and port (cassandra, cassandra_port)"
         return [
             error(part, reason, to_do if "refused" in reason else f"{to_do}, or whether it has TLS (cassandra_tls)")
         ]
     repairs = [assess_repair(found.repair, options, clock.now_ms())] if found.repair else []
-    unknown = [
-        warning(f"cassandra {host}", "there is no such host", "correct its name in the setting cassandra")
-        for host in options.hosts
-        if not await asyncio.to_thread(resolve_hosts, replace(options, hosts=(host,)))
-    ]
+    _, unresolved = await resolve_hosts(options)
+    unknown = [warning(f"cassandra {host}", one.reason, one.remedy) for host, one in unresolved.items()]
     return unknown + assess_cluster(part, options, found) + repairs + await _check_statements(options, clock, found)
 
 

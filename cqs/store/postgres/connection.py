@@ -22,6 +22,7 @@ from cqs.store.postgres import errors
 from cqs.store.postgres.driver import open_driver
 from cqs.store.postgres.url import Database, Host
 from cqs.util.aio import gather_all
+from cqs.util.resolver import RESOLVER
 
 CALL_S = 10.0
 SCAN_S = 3_600.0
@@ -66,7 +67,8 @@ async def connect(database: Database, host: Host) -> tuple[asyncpg.Connection, S
         if driver is not None:
             driver.terminate()
         if isinstance(error, errors.DRIVER_ERRORS):
-            raise StoreUnavailable(f"PostgreSQL at {host}: {errors.describe(error)}") from error
+            text, stale = f"PostgreSQL at {host}: {errors.describe(error)}", RESOLVER.explain_stale(host.tcp_name)
+            raise StoreUnavailable(f"{text} {stale}." if stale else text) from error
         raise
 
 

@@ -79,6 +79,11 @@ class Host(NamedTuple):
     name: str | None
     port: int | None
 
+    @property
+    def tcp_name(self) -> str:
+        """Empty for the folder of a Unix socket, and for the default."""
+        return "" if not self.name or self.name.startswith("/") else self.name
+
     def __str__(self) -> str:
         return with_port(self.name or "the default host", self.port or PORT)
 

@@ -124,7 +124,7 @@ def test_one_copy_and_the_name_of_a_data_centre(options: Options, tmp_path: Path
     asyncio.run(make_keyspace(options))
 
     in_order = told(options, tmp_path, "--cassandra-datacenter", "dc1")
-    elsewhere = told(options, tmp_path, "--cassandra-datacenter", "dc9", "--cassandra", "no-such-host.invalid")
+    elsewhere = told(options, tmp_path, "--cassandra-datacenter", "dc9", "--cassandra", "no-such-host..invalid")
 
     assert in_order.code == 0
     assert in_order.about("cassandra") == [OLD_PAXOS, ("warning", "1 copy: a lost node loses messages")]

@@ -76,9 +76,9 @@ async def test_a_host_that_never_answers_is_given_up() -> None:
 
 
 async def test_a_host_that_does_not_exist_is_told() -> None:
-    text = await why_not(Options(hosts=("no-such-host.invalid",)))
+    text = await why_not(Options(hosts=("no-such-host..invalid",)))  # An empty label needs no name server.
 
-    assert text == "Cassandra at no-such-host.invalid:9042: there is no such host; correct its name."
+    assert text == "Cassandra at no-such-host..invalid:9042: there is no such host; correct its name."
 
 
 async def test_a_start_that_is_cancelled_leaves_no_driver_behind() -> None:
@@ -108,8 +108,7 @@ class TestChangedAddresses(OnCassandra):
         def resolve_ours(host: str, *rest: Any, **more: Any) -> Any:
             return resolve(addresses[0] if host == "cassandra.test" else host, *rest, **more)
 
-        for user in ("cqs.store.cassandra.driver.names", "cassandra.util"):
-            replace_in(monkeypatch, user, "socket.getaddrinfo", resolve_ours)
+        replace_in(monkeypatch, "cqs.util.resolver", "socket.getaddrinfo", resolve_ours)
         home = CassandraHome(replace(keyspace, hosts=("cassandra.test",), port=port), clock)
         async with AsyncExitStack() as stack:
             for link in (old, new):

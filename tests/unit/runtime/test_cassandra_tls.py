@@ -72,7 +72,7 @@ def test_a_name_that_has_no_address_does_not_hide_the_others(monkeypatch: pytest
             raise socket.gaierror
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.2", 9042))]
 
-    replace_in(monkeypatch, "cqs.store.cassandra.driver.names", "socket.getaddrinfo", resolve)
+    replace_in(monkeypatch, "cqs.util.resolver", "socket.getaddrinfo", resolve)
 
     assert find_certificate_name(build_options(Backends(cassandra=("gone", "here"))), "127.0.0.2") == "here"
 

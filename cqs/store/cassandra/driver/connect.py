@@ -15,7 +15,7 @@ A silent node is sent a heartbeat after HEARTBEAT_S, and counts as down when it 
 the driver's default of 30 s is too long. Until then, each request to it holds one of the connection's 32,768 stream ids
 even if a second node has answered (`streams`).
 
-The driver resolves the host names once, and learns of new addresses only from a node that it still reaches. So when it
+The driver gets the hosts' addresses once, and learns of new ones only from a node that it still reaches. So when it
 reaches none and a name has an address that it does not know, it is replaced by a new one.
 
 TCP_NODELAY, which the driver does not set: otherwise a request may wait up to 40 ms for the server's delayed ACK of the
@@ -234,10 +234,14 @@ class ClusterConnection:
             self._use(session)
 
     async def _open(self, options: Options) -> DriverSession:
-        cluster = None
+        addresses, failures = await resolve_hosts(options)
+        if not addresses:
+            first = failures[options.hosts[0]]
+            raise StoreUnavailable(f"Cassandra at {options.place_asked}: {first}.") from first
+        cluster, found = None, replace(options, hosts=addresses)
         try:
             cluster = make_cluster(
-                options, self._reactor, reaches_all=self._reaches_all, suspects=self._suspects, excluded=self._excluded
+                found, self._reactor, reaches_all=self._reaches_all, suspects=self._suspects, excluded=self._excluded
             )
             session: DriverSession = await asyncio.to_thread(cluster.connect, None, self._reaches_all)
         except (Exception, asyncio.CancelledError) as error:
@@ -267,8 +271,8 @@ class ClusterConnection:
 
     async def _reconnect(self) -> None:
         await asyncio.sleep(RESOLVE_S)
-        addresses, pools = await asyncio.to_thread(resolve_hosts, self._options), self._pools()
-        new = addresses.keys() - {host.address for host in pools}
+        (addresses, _), pools = await resolve_hosts(self._options), self._pools()
+        new = set(addresses) - {host.address for host in pools}
         if not new or any(pools.values()):
             return
         with suppress(StoreUnavailable), quiet_driver():

@@ -25,7 +25,6 @@ from cassandra import (
     ReadTimeout,
     Unauthorized,
     Unavailable,
-    UnresolvableContactPoints,
     WriteTimeout,
 )
 from cassandra.cluster import NoConnectionsAvailable, NoHostAvailable
@@ -109,8 +108,6 @@ def describe_error(error: Exception) -> str:
         return f"{_copies(error.required_responses)} needed and {error.received_responses} answered in time."
     if isinstance(error, OperationTimedOut):
         return "no answer in time."
-    if isinstance(error, UnresolvableContactPoints):
-        return "there is no such host; correct its name."
     if isinstance(error, AuthenticationFailed):
         return _WRONG_LOGIN
     text = " ".join(str(error).split())

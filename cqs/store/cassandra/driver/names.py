@@ -1,24 +1,32 @@
-"""The configured host names and their addresses of the moment. The driver knows nodes by address only, and resolves the
-names once. Both functions block."""
+"""The configured host names and their addresses of the moment. The driver knows nodes by address only. It is given no
+names, since it would resolve them only once, and block the event loop for that."""
 
 from __future__ import annotations
 
-import contextlib
-import socket
+from contextlib import suppress
 
 from cqs.store.cassandra.options import Options
+from cqs.util.resolver import RESOLVER, Unresolved
 
 
-def resolve_hosts(options: Options) -> dict[str, str]:
-    """By address, the first of the hosts that has it. Leaves out those that have none."""
-    found: dict[str, str] = {}
+async def resolve_hosts(options: Options) -> tuple[tuple[str, ...], dict[str, Unresolved]]:
+    """The hosts' addresses, in order; and by host that has none, the reason."""
+    addresses, failures = list[str](), dict[str, Unresolved]()
+    RESOLVER.keep(options.hosts)
     for host in options.hosts:
-        with contextlib.suppress(OSError, UnicodeError):
-            for *_, (address, *_) in socket.getaddrinfo(host, options.port, socket.AF_UNSPEC, socket.SOCK_STREAM):
-                found.setdefault(str(address), host)
-    return found
+        try:
+            addresses += await RESOLVER.resolve(host)
+        except Unresolved as error:
+            failures[host] = error
+    return tuple(dict.fromkeys(addresses)), failures
 
 
 def find_certificate_name(options: Options, address: str) -> str:
-    """The name that the certificate of the node at this address must have."""
-    return options.tls_name or resolve_hosts(options).get(address, address)
+    """The name that the certificate of the node at this address must have. Blocks."""
+    if options.tls_name:
+        return options.tls_name
+    for host in options.hosts:
+        with suppress(Unresolved):
+            if address in RESOLVER.resolve_blocking(host):
+                return host
+    return address
