@@ -229,6 +229,11 @@ CERTIFICATE_EXPIRY = _declare(
     Kind.GAUGE,
     "When the TLS certificate that new connections get expires, in Unix time (only with tls_cert).",
 )
+UNRESOLVED_NAMES = _declare(
+    "cqs_unresolved_names",
+    Kind.GAUGE,
+    "Names of databases, Redis servers and other servers of a pair whose last look-up has failed.",
+)
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,
