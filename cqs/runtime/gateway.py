@@ -15,7 +15,7 @@ import secrets
 import socket
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import msgspec
@@ -24,6 +24,7 @@ from aiohttp import hdrs, web
 from cqs.api.dispatch import Dispatcher
 from cqs.api.forwarding.handshake import Host, Purpose
 from cqs.api.forwarding.pages import build_forwarding_app
+from cqs.api.forwarding.partition import PartitionWatch
 from cqs.api.forwarding.peers import Peers
 from cqs.api.forwarding.relay import Dispatch, Passed, Relay
 from cqs.api.http.certificate_page import MOUNTS as CERTIFICATE_MOUNTS
@@ -55,7 +56,7 @@ HAND_OVER_S = 1.0
 """How long a term that ends waits for its requests in progress."""
 LINGER_S = 2.0
 """How long a stopping server goes on passing calls on, so that load balancers learn of it before it closes its port."""
-POLL_S = 0.01
+POLL_S, WATCH_S = 0.01, 0.25
 _CHANGING = "This server is taking over or handing over."
 
 
@@ -74,8 +75,10 @@ class Gateway:
         self._relay = Relay(self.peers, SystemClock(), self._find_local, self._hold_s, self._limits)
         self._dispatcher: Dispatcher | None = None
         """That of the term, while it takes new calls."""
-        self._probing: asyncio.Task[None] | None = None
-        self._alone_since_s: float | None = None
+        self._partition = PartitionWatch(election, self.peers, SystemClock())
+        self._loops: list[asyncio.Task[None]] = []
+        self._served_s = 0.0
+        """When a call would last have found a server; at first, when this one started."""
         self._stopping_since_s: float | None = None
         self.peer_key = secrets.token_bytes(32) if self._hold_s else b""
 
@@ -102,8 +105,16 @@ class Gateway:
         wiring.watch_http(engine, self.http)
         tls = None if certificate is None else certificate.context
         await self.http.start(sockets, stop_s_max=config.bounds.stop_timeout_ms / 1_000, tls=tls)
+        self._served_s = time.monotonic()
         if self.peer_key:
-            self._probing = asyncio.create_task(keep_running(clock, self.peers.run))
+            self._loops = [asyncio.create_task(keep_running(clock, loop)) for loop in (self.peers.run, self._watch)]
+
+    async def _watch(self) -> None:
+        while True:
+            if self._can_place_call():
+                self._served_s = time.monotonic()
+            self._partition.check(is_serving=self._is_serving(), is_holding=self._relay.held_count > 0)
+            await asyncio.sleep(WATCH_S)
 
     def _build_mounts(self, engine: Engine) -> dict[str, web.Application]:
         config = self._config
@@ -163,16 +174,16 @@ class Gateway:
         try:
             await self.http.stop()
         finally:
-            if self._probing is not None:
-                self._probing.cancel()
-                with suppress(asyncio.CancelledError):
-                    await self._probing
+            for loop in self._loops:
+                loop.cancel()
+            await asyncio.gather(*self._loops, return_exceptions=True)
 
     def refuse(self) -> str:
         """Why the empty engine serves nothing."""
         return self._election.refusal or _CHANGING
 
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
+        self._partition.is_called = True  # Every call asks this, and nothing else does.
         return self._election.refusal if dispatcher is self._dispatcher else self.refuse()
 
     async def pass_on(self, request: Request, refusal: str, waited_s: float, outlasts_client: bool) -> Reply:
@@ -188,13 +199,13 @@ class Gateway:
         """Why a call would be better off at another server. While none is active, it is held here as well as there."""
         if self._stopping_since_s is not None:
             return "stopping"
-        if self._is_serving() or self.peers.is_any_reached:
-            self._alone_since_s = None
-        elif self._alone_since_s is None:
-            self._alone_since_s = time.monotonic()
-        if self._alone_since_s is not None and time.monotonic() - self._alone_since_s >= self._hold_s:
-            return self.refuse()
-        return self.peers.explain_cut_off()
+        if self._can_place_call():
+            return ""
+        is_overdue = time.monotonic() - self._served_s >= self._hold_s
+        return self.peers.explain_cut_off() or (self.refuse() if is_overdue else "")
+
+    def _can_place_call(self) -> bool:
+        return self._is_serving() or self.peers.find_serving() is not None or self.peers.is_term_offered
 
     def _is_serving(self) -> bool:
         return self._dispatcher is not None and not self._election.refusal
@@ -209,10 +220,12 @@ class Gateway:
         text = "".join(f'<p><a href="{html.escape(link)}">Open its console</a></p>' for link in links if link)
         reason = html.escape(f"{self.refuse()} {self.peers.explain_cut_off()}".rstrip())
         name, value = map(bytes.decode, STANDBY)
-        return web.Response(
+        response = web.Response(
             status=503,
             text='<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">'
             f"<title>CQS standby</title><h1>CQS standby</h1><p>{reason}</p>{text}</html>",
             content_type="text/html",
             headers={hdrs.SERVER: SERVER, hdrs.CACHE_CONTROL: "no-store", "Refresh": "5", name: value},
         )
+        response.force_close()
+        return response

@@ -35,6 +35,9 @@ class Election(Protocol):
     """For the standby to set. A term resets it."""
     is_leaving: bool
     """For a server that stops to set: it begins no more terms."""
+    is_idle: bool
+    is_wanted: bool
+    """Both are for the server to set, and reach the others in its `PairServer`."""
     hand_over_requested: asyncio.Event
     """For anybody to set during a term. The server then resigns, and leaves the next term to a standby."""
 

@@ -396,6 +396,10 @@ class PairServer(msgspec.Struct, frozen=True, kw_only=True):
     """It could take over; if it is active, it can serve."""
     rehearsed_ms: int | None = None
     """When its last rehearsal began; None = its version makes none."""
+    is_idle: bool = False
+    """It is active but gets no calls, and would hand over to a server that is wanted."""
+    is_wanted: bool = False
+    """It gets calls, and can't reach the active server, which is idle."""
     is_active: bool = False
     is_me: bool = False
 

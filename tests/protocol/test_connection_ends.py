@@ -31,6 +31,7 @@ from cqs.api.http.server import HttpServer
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.clock import SystemClock
+from cqs.errors import NotServing, ServiceUnavailable
 from tests.protocol.wire import POLL, PROBE, wire
 from tests.protocol.world import ANSWER_S_MAX, STANDARD, eventually, json_request, make_world, until_waiting
 from tests.tls import certificate
@@ -52,6 +53,7 @@ class Scene:
         self.may_answer, self.has_acted = asyncio.Event(), asyncio.Event()
         self.may_answer.set()
         self.before_answer = lambda: None
+        self.why_not_ready = ""
 
     async def start(self):
         self.world = await make_world(waits=True)
@@ -59,7 +61,7 @@ class Scene:
         self.is_pipelined, self.reject = False, self.world.dispatcher.reject
         fingerprint = hashlib.sha256(self.tls.client.get_ca_certs(True)[0]).digest() if self.tls else b""
         host = Host(KEY, lambda: fingerprint, lambda: True)
-        await self.listen(HttpServer(Site(self), host=host, is_fast=self.lane != "aiohttp"))
+        await self.listen(HttpServer(Site(self, lambda: self.why_not_ready), host=host, is_fast=self.lane != "aiohttp"))
         if self.lane.startswith("standby"):
             await self.listen(HttpServer(Site(await self.build_standby()), is_fast=self.lane == "standby"))
 
@@ -376,3 +378,23 @@ async def test_http_10_gets_no_interim_response(scene):
     client = await scene.connect(SEND.replace(b"HTTP/1.1", b"HTTP/1.0\r\nExpect: 100-continue"))
 
     assert (await read_all(client)).split()[1] == b"200"
+
+
+@on_lanes("fast", "aiohttp")
+async def test_only_a_server_that_cannot_serve_closes_after_a_503(scene):
+    errors = [ServiceUnavailable(), NotServing("It stands by."), ServiceUnavailable()]
+
+    def refuse(*_):
+        raise errors.pop(0)
+
+    scene.world.dispatcher.check = refuse
+    scene.world.dispatcher._failures.log = lambda *_: None
+    client = await scene.connect(SEND)
+    assert await read_status(client) == 503
+
+    client.sendall(SEND)
+    answers = [await read_all(client)]
+    scene.why_not_ready = "The store is unreachable."
+    answers.append(await read_all(await scene.connect(SEND)))
+
+    assert [(one[:12], one.count(b"Connection: close")) for one in answers] == [(b"HTTP/1.1 503", 1)] * 2

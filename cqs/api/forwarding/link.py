@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 from collections import deque
+from contextlib import suppress
 
 import httptools
 
@@ -18,6 +20,8 @@ from cqs.util.aio import with_timeout
 HANDSHAKES_MAX, IDLE_MAX = 8, 256
 STALLED_S_MAX = 60.0
 """How long a response that has begun may pause."""
+_KEEPALIVE = {"TCP_KEEPIDLE": 2, "TCP_KEEPALIVE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 5_000}
+"""Five seconds. Each system has only some of these options."""
 _OF_ONE_HOP = frozenset({b"connection", b"keep-alive", b"transfer-encoding", b"content-length", b"date", b"server"})
 
 
@@ -131,27 +135,49 @@ class Link:
         """Since when, by the monotonic clock."""
 
     @property
+    def has_address(self) -> bool:
+        """False if settings or versions rule out any connection."""
+        return bool(self._urls)
+
+    @property
     def connection_count(self) -> int:
         return len(self._busy) + self._idle_count
 
     async def probe(self, purpose: Purpose = Purpose.PROBE) -> None:
         """Finds an address that leads to the server, and whether it serves. Also closes what has been idle too long."""
         self._close_idle(self._clock.monotonic_s() - self._idle_s_max)
-        problems = []
-        for url in list(self._urls):
+        problems: dict[str, str] = {}
+        for urls in (self._urls[:1], self._urls[1:]):
+            if await self._probe_any(urls, purpose, problems):
+                self.problem = ""
+                return
+            self.is_serving = False
+        lack = "it has no TLS" if self.server.addresses else "it has an older version, or hold_timeout = 0"
+        self.failed_s = self.failed_s if self.problem else self._clock.monotonic_s()
+        self.problem = "; ".join(f"{url}: {problems[url]}" for url in self._urls) or lack
+
+    async def _probe_any(self, urls: list[str], purpose: Purpose, problems: dict[str, str]) -> bool:
+        """Tries them at once, and prefers the first that answers from now on. Adds the failures to `problems`."""
+
+        async def try_url(url: str) -> bool:
             try:
                 _, writer, self.is_serving = await handshake.connect(url, self.server.peer_key, purpose, Origin())
             except OSError as error:
-                problems.append(f"{url}: {_explain(error)}")
-                self.is_serving = False
-            else:
-                writer.close()
-                self._urls.sort(key=url.__ne__)
-                self.problem = ""
-                return
-        lack = "it has no TLS" if self.server.addresses else "it has an older version, or hold_timeout = 0"
-        self.failed_s = self.failed_s if self.problem else self._clock.monotonic_s()
-        self.problem = "; ".join(problems) or lack
+                problems[url] = _explain(error)
+                return False
+            writer.close()
+            self._urls.sort(key=url.__ne__)
+            return True
+
+        attempts = [asyncio.create_task(try_url(url)) for url in urls]
+        try:
+            for attempt in asyncio.as_completed(attempts):
+                if await attempt:
+                    return True
+            return False
+        finally:
+            for task in attempts:
+                task.cancel()
 
     async def acquire(self, origin: Origin) -> Upstream | None:
         """A connection for one exchange, to be released; None if there is none now. A burst of calls opens few at a
@@ -184,6 +210,7 @@ class Link:
             self.is_serving &= isinstance(error, TimeoutError)
             return None
         if opened.is_serving:
+            _enable_keepalive(opened.writer)
             return Upstream(opened, origin)
         opened.writer.transport.abort()
         self.is_serving = False
@@ -216,6 +243,18 @@ class Link:
                 self._idle_count -= 1
             if not idle:
                 del self._idle[origin]
+
+
+def _enable_keepalive(writer: asyncio.StreamWriter) -> None:
+    """Has the kernel end the connection when the other machine falls silent. Unlike a timeout, that tells a partition
+    from a long poll or a busy server."""
+    if not writer.is_closing():
+        connection = writer.get_extra_info("socket")
+        with suppress(OSError):  # It has just been reset, which its first read will show.
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for name, value in _KEEPALIVE.items():
+                if hasattr(socket, name):
+                    connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def _explain(error: OSError) -> str:

@@ -45,6 +45,19 @@ class Peers:
         return any(not link.problem for link in self._links.values())
 
     @property
+    def is_each_reached(self) -> bool:
+        return not any(link.problem for link in self._links.values())
+
+    @property
+    def is_term_offered(self) -> bool:
+        """Whether the active server can't be reached, and would hand over to this one (`partition`)."""
+        link, election = self._find_cut_off(), self._election
+        if link is None or not (link.has_address and election.is_store_reached):
+            return False
+        is_fit = any(one.is_me and one.is_fit for one in election.servers)
+        return is_fit and any(one.is_active and one.is_idle for one in election.servers)
+
+    @property
     def trouble(self) -> str:
         """As sentences; "" = none."""
         since_s = self._clock.monotonic_s() - TROUBLE_S
@@ -60,13 +73,17 @@ class Peers:
         return None
 
     def explain_cut_off(self, since_s: float = 0.0) -> str:
-        """A sentence if the active server has renewed its term since then although it can't be reached, so that waiting
-        is of no use; else ""."""
+        """A sentence if the active server has renewed its term since then although it can't be reached, and means to
+        keep it, so that waiting is of no use; else ""."""
+        link = self._find_cut_off(since_s)
+        return "" if link is None or self.is_term_offered else _describe(link)
+
+    def _find_cut_off(self, since_s: float = 0.0) -> Link | None:
         for server in self._election.servers:
             link = self._links.get(_identify(server)) if server.is_active else None
             if link and link.problem and self._election.renewed_s > max(since_s, link.failed_s) + SEEN_LATE_S:
-                return _describe(link)
-        return ""
+                return link
+        return None
 
     def search(self) -> None:
         """Has them probed soon."""
@@ -89,14 +106,16 @@ class Peers:
                 self._forget(key)
 
     def follow_election(self) -> None:
-        """Calls that a hung server has not answered are given up once it has been replaced."""
+        """Calls that a hung server has not answered are given up once it has been replaced, or has failed its
+        probes for TROUBLE_S: a proxy between the servers keeps TCP from noticing a partition."""
+        since_s = self._clock.monotonic_s() - TROUBLE_S
         listed = {_identify(one): self._open(one) for one in self._election.servers if not one.is_me}
         for key, server in listed.items():
             if key not in self._links:
                 self._links[key] = Link(server, self._clock, self._is_secure, self._idle_s_max)
             link = self._links[key]
             link.server = server
-            if link.problem and not server.is_active:
+            if link.problem and (not server.is_active or link.failed_s < since_s):
                 link.abort_unanswered()
         for key in self._links.keys() - listed.keys():
             if self._links[key].problem:  # After an outage of the database, a live server is missing for a moment.

@@ -24,7 +24,7 @@ from cqs.api.http.connections import Connections
 from cqs.api.http.head_parser import HEAD_END, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
-from cqs.api.http.responses import Outbox, ReplyWriter
+from cqs.api.http.responses import Outbox, ReplyWriter, announce_close
 from cqs.api.pipeline import Pipeline
 from cqs.api.request import SLICE_BYTES, Reply, Request
 from cqs.identity import Caller
@@ -46,13 +46,16 @@ class FastPath:
         limits: HttpLimits,
         budget: MemoryBudget,
         fallback: Callable[[bytes], asyncio.Protocol],
+        is_last: Callable[[Reply], bool] = lambda _: False,
     ) -> None:
-        """`fallback` creates the protocol for a connection that is handed over with these bytes."""
+        """`fallback` creates the protocol for a connection that is handed over with these bytes. `is_last`: whether a
+        reply with the status 503 ends its connection."""
         self.use(dispatcher)
         self.connections = connections
         self.limits = limits
         self.budget = budget
         self.fallback = fallback
+        self.is_last = is_last
         self.writer = ReplyWriter()
         self.outbox = Outbox(asyncio.get_running_loop())
         self.is_stopping = False
@@ -103,6 +106,7 @@ class FastConnection(asyncio.Protocol):
         "_is_busy",
         "_is_full",
         "_is_half_closed",
+        "_is_last",
         "_loop",
         "_parser",
         "_permit",
@@ -128,7 +132,7 @@ class FastConnection(asyncio.Protocol):
         self._pipelined: Reservation | None = None
         self._permit: Permit | None = None
         self._drained: asyncio.Future[None] | None = None
-        self._is_busy = self._is_full = self._is_half_closed = self._has_served = False
+        self._is_busy = self._is_full = self._is_half_closed = self._has_served = self._is_last = False
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
         self._head: SimpleHead | None = None
@@ -181,7 +185,7 @@ class FastConnection(asyncio.Protocol):
         self._fast_path.connections.unread.leave(self)
         self.since_s = self._loop.time()
         self._wake_writer()
-        if self._fast_path.is_stopping:
+        if self._fast_path.is_stopping or self._is_last:
             self._loop.call_soon(self.stop)  # asyncio can't close from within `resume_writing`.
         else:
             self._resume_pipelined()
@@ -341,6 +345,8 @@ class FastConnection(asyncio.Protocol):
         self.since_s = self._loop.time()
         transport = self._transport
         if transport is not None and not is_written:
+            if reply.status == 503 and self._fast_path.is_last(reply):
+                self._is_last, reply = True, announce_close(reply)
             if self._is_half_closed and reply.undelivered is not None:
                 self.abort()
             else:
@@ -350,7 +356,7 @@ class FastConnection(asyncio.Protocol):
         self._is_busy = False
         if self._reservation is not None:
             self._release()
-        if self._fast_path.is_stopping and transport is not None:
+        if (self._fast_path.is_stopping or self._is_last) and transport is not None:
             close_if_written(transport)
         elif self._waiting:
             self._resume_pipelined()

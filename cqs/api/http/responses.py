@@ -15,6 +15,8 @@ from collections.abc import Callable
 from email.utils import formatdate
 from http import HTTPStatus
 
+from msgspec.structs import replace
+
 from cqs.api.request import SLICE_BYTES, Reply
 
 SERVER = "cqs"
@@ -39,6 +41,10 @@ class ReplyWriter:
             parts += name, b": ", value, b"\r\n"
         parts += _SERVER_FIELD, b"%d" % (length or len(reply.body)), self._end, reply.body[:SLICE_BYTES]
         return b"".join(parts)
+
+
+def announce_close(reply: Reply) -> Reply:
+    return replace(reply, headers=[*reply.headers, (b"Connection", b"close")])
 
 
 REPLIES_MAX = 32

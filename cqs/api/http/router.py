@@ -28,8 +28,8 @@ from cqs.api.http.connection import report_undelivered
 from cqs.api.http.exchange import Exchange, build_server_options, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.responses import ReplyWriter
-from cqs.api.request import SLICE_BYTES, Reply, Request
+from cqs.api.http.responses import ReplyWriter, announce_close
+from cqs.api.request import SLICE_BYTES, STANDBY, Reply, Request
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
@@ -113,8 +113,13 @@ class Router:
         """A whole response, which announces the end of the connection."""
         reply = self.site.dispatcher.reject(error, request)
         body = b"" if request.method == b"HEAD" else reply.body
-        closing = Reply(reply.status, [*reply.headers, (b"Connection", b"close")], body)
+        closing = announce_close(Reply(reply.status, reply.headers, body))
         return self._writer.serialize(closing, asyncio.get_running_loop().time())
+
+    def is_last(self, reply: Reply) -> bool:
+        """Whether the connection ends with this reply, because the server can't serve. The client's next attempt then
+        needs a new one, which a balancer of connections or DNS can lead to another server."""
+        return reply.status == 503 and (STANDBY in reply.headers or bool(self.site.why_not_ready()))
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answers any request that is not for a mounted application."""
@@ -129,6 +134,8 @@ class Router:
             response = web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self.site.front})
         else:
             reply, is_refusal = await self._serve(request, exchange)
+            if self.is_last(reply):
+                return await write_reply(request, exchange, announce_close(reply), is_last=True)
             return await write_reply(request, exchange, reply, is_last=is_refusal)
         exchange.begin_response(response)
         return response

@@ -58,8 +58,9 @@ class HttpServer:
         sockets. `stop_s_max`: how long `stop` waits for accepted requests."""
         self._stop_s_max = stop_s_max
         await self._router.start()
+        router = self._router
         self._fast_path = FastPath(
-            self._router.site.dispatcher, self.connections, self._limits, self.budget, self._fall_back
+            router.site.dispatcher, self.connections, self._limits, self.budget, self._fall_back, router.is_last
         )
         factory: Callable[[], asyncio.BaseProtocol] = (
             functools.partial(FastConnection, self._fast_path) if self._is_fast else self.connection

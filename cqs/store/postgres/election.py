@@ -85,7 +85,7 @@ class PostgresElection:
         self.term.end("It has not been active yet.")
         self.hand_over_requested = asyncio.Event()
         self.fitness = Fitness()
-        self.is_leaving = False
+        self.is_leaving = self.is_idle = self.is_wanted = False
         self.servers: list[PairServer] = []
         self.renewed_s = self._looked_s = self._seen_s = 0.0
         self.takeovers = 0
@@ -260,7 +260,14 @@ class PostgresElection:
             failure = fitness.failure or self._failure
         is_fit = not (failure or self.is_leaving) and (fitness.is_proved or not self.term.reason)
         trouble = failure or fitness.trouble or self._skew
-        return msgspec.structs.replace(self._me, trouble=trouble, is_fit=is_fit, rehearsed_ms=fitness.began_ms)
+        return msgspec.structs.replace(
+            self._me,
+            trouble=trouble,
+            is_fit=is_fit,
+            rehearsed_ms=fitness.began_ms,
+            is_idle=self.is_idle,
+            is_wanted=self.is_wanted,
+        )
 
     def _follow_clock(self, read_ms: int, asked_ms: int) -> None:
         self.clock.adjust(read_ms, asked_ms, self.clock.now_ms())
