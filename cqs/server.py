@@ -37,7 +37,7 @@ from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.journal.journal import Journal
 from cqs.journal.uploader import Uploader
-from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE
+from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE, UNRESOLVED_NAMES
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.node.oldest import OldestRecorder
 from cqs.node.runs import RunRecorder
@@ -78,6 +78,7 @@ from cqs.service.webhooks.sender import Outlet
 from cqs.store.backend import Backend
 from cqs.store.election import Election, Fitness
 from cqs.util.aio import wait_for_any
+from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
@@ -274,6 +275,7 @@ async def serve(
     uploader = wiring.build_uploader(loaded.config, SystemClock())
     process = _Process(loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader)
     async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
+        stack.callback(asyncio.create_task(keep_running(SystemClock(), RESOLVER.run)).cancel)
         if certificate is not None:
             stack.callback(asyncio.create_task(keep_running(SystemClock(), certificate.follow_renewals)).cancel)
         if backend.election is None:
@@ -299,6 +301,7 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
             return 0
         await gateway.start(process.sockets)
         wiring.watch_uploader(gateway.engine.metrics, process.uploader)
+        gateway.engine.metrics.watch(UNRESOLVED_NAMES, lambda: len(RESOLVER.list_failures()))
         stack.push_async_callback(gateway.stop)
         changes = ChangeCopier(resolve_data_dir(loaded.config.storage) / FOLDER, backend.borrow_changes)
         for work in (announce_stop(), keep_running(SystemClock(), changes.run)):
@@ -415,6 +418,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             stop.reload_requested.set()
         wiring.watch_uploader(engine.metrics, process.uploader)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
+        engine.metrics.watch(UNRESOLVED_NAMES, lambda: len(RESOLVER.list_failures()))
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         if certificate is not None:
