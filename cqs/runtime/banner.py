@@ -37,6 +37,8 @@ class Banner:
     """It listens on loopback only."""
     role: str = ""
     """In a pair: active or standby."""
+    public_url: str = ""
+    """The URL in the clients' commands, if they can't use `endpoint`."""
 
     @property
     def access(self) -> str:
@@ -59,13 +61,15 @@ class Banner:
     def aws_cli(self) -> str:
         """An AWS CLI command that lists the queues. The brackets of an IPv6 address are a pattern to shells."""
         secrets = "AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={}".format(*self.key)
-        return f"{secrets} aws sqs list-queues --region {self.region} --endpoint-url {shlex.quote(self.endpoint)}"
+        url = self.public_url or self.endpoint
+        return f"{secrets} aws sqs list-queues --region {self.region} --endpoint-url {shlex.quote(url)}"
 
     @property
     def boto3(self) -> str:
         """A Python expression that creates a boto3 client."""
         secrets = 'aws_access_key_id="{}", aws_secret_access_key="{}"'.format(*self.key)
-        return f'boto3.client("sqs", endpoint_url="{self.endpoint}", region_name="{self.region}", {secrets})'
+        url = self.public_url or self.endpoint
+        return f'boto3.client("sqs", endpoint_url="{url}", region_name="{self.region}", {secrets})'
 
     def text(self) -> str:
         """The banner, for people."""

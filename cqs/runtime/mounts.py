@@ -86,6 +86,8 @@ def console_url(config: Config, endpoint: str) -> str:
 def build_banner(engine: Engine, config: Config, location: str, port: int) -> Banner:
     """The startup facts of a server on this port."""
     endpoint = local_url(config.listening, port)
+    # A certificate has the public name, but rarely the local address.
+    public_url = config.listening.public_url.rstrip("/") if endpoint.startswith("https:") else ""
     return Banner(
         endpoint=endpoint,
         data=location,
@@ -93,8 +95,9 @@ def build_banner(engine: Engine, config: Config, location: str, port: int) -> Ba
         region=config.behaviour.region,
         account=config.behaviour.account,
         queue_count=statistics.compute_totals(engine).queues,
-        console=console_url(config, endpoint),
+        console=console_url(config, public_url or endpoint),
         is_local=is_local(config.listening),
+        public_url=public_url,
     )
 
 
