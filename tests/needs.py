@@ -41,6 +41,7 @@ PACKAGES = {
     "/usr/sbin/nft": "nftables",
     "/usr/sbin/nginx": "nginx",
     "openssl": "openssl",
+    "/usr/bin/python3": "python3",
 }
 
 

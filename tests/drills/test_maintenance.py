@@ -151,7 +151,10 @@ def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
     (apply,), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
     cluster.apis[0].stop()
     place = f"{nodes[0].address}:{nodes[0].port}"
-    subprocess.run([sys.executable, "-m", "cqs", *apply, "--cassandra", place], check=True, timeout=WAIT_S)
+    config = backup / "cqs.toml"
+    config.write_text(f'cassandra = ["{place}"]')
+    apply[apply.index("/etc/cqs.toml")] = str(config)
+    subprocess.run([sys.executable, "-m", "cqs", *apply], check=True, timeout=WAIT_S)
     with connect(nodes[0]) as session:
         for table in session.cluster.metadata.keyspaces["cqs"].tables:
             session.execute(f"TRUNCATE {table}")
