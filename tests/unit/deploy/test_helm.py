@@ -11,6 +11,8 @@ import pytest
 import yaml
 
 import cqs
+from cqs.config import Config, load
+from cqs.config.settings import settings
 from deploy.helm.manifests import CHART, EXAMPLES, MANIFESTS, REPOSITORY, render_manifests
 from spark_jobs import streaming
 from tests.needs import absent
@@ -36,6 +38,10 @@ OPTIONS = {
     "tolerations": [{"operator": "Exists"}],
     "podAnnotations": {"a": "b"},
     "serviceAccountName": "queues",
+    "priorityClassName": "high",
+    "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "loadBalancerSourceRanges": ["10.0.0.0/8"]},
+    "extraVolumes": [{"name": "more", "emptyDir": {}}],
+    "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
     "env": [{"name": "TZ", "value": "UTC"}],
 }
 CASES = {
@@ -44,6 +50,8 @@ CASES = {
     "cluster": CLUSTER,
     "guide": yaml.safe_load(GUIDE),
     "storage": {"storage": {"size": "1Ti", "className": "fast"}},
+    "parallel": {"embedded": {"podManagementPolicy": "Parallel"}},
+    "deployment": PAIR | {"pair": {"kind": "Deployment"}},
     "plain pair": {"setup": "pair"},
     "pair with options": PAIR | OPTIONS,
     "cluster with options": CLUSTER | OPTIONS | {"settings": CLUSTER["settings"] | OPTIONS["settings"]},
@@ -122,10 +130,80 @@ def test_helm_and_cqs_accept_it(helm, case, tmp_path):
     assert [name for name in variables.keys() - {"CQS_CONFIG", "POD_IP", "TZ"} if name not in shown.stdout] == []
 
 
-def test_a_misspelt_setting_stops_the_server(helm, tmp_path):
-    _, shown = show_config(render(helm, {"settings": {"log_levle": "debug"}}), tmp_path)
+def test_the_schema_accepts_every_setting(helm):
+    written = {one.name: one.kind.show(one.default) for one in settings(Config)}
+    written |= {f"{one.name}_file": "/file" for one in settings(Config) if one.kind.is_secret}
 
-    assert shown.returncode and "CQS_LOG_LEVLE: no such setting" in shown.stderr
+    done = helm("template", "shop", CHART, values={"settings": written})
+
+    assert "master_key is a secret" in done.stderr, "the templates run only after the schema has passed"
+
+
+def test_the_server_reads_each_form_of_a_value(helm):
+    written = {"log_level": ' "DEBUG"\r', "console": "No", "stop_timeout": 1.5, "queues": ["a", 20270101]}
+    pod = find(render(helm, {"settings": written}), "StatefulSet")["spec"]["template"]["spec"]
+    variables = {one["name"]: one["value"] for one in pod["containers"][0]["env"] if "_FILE" not in one["name"]}
+    plain = {"log_level": "debug", "console": "false", "stop_timeout": "1500ms", "queues": "a,20270101"}
+
+    assert load({}, variables).config == load(plain, variables).config
+
+
+@pytest.mark.parametrize(
+    ("values", "name"),
+    [({}, "shop"), ({"enabled": True}, "shop-cqs"), ({"enabled": True, "fullnameOverride": "queues"}, "queues")],
+)
+def test_a_subchart_is_renamed_only_by_values_that_are_new(helm, tmp_path, values, name):
+    parent = tmp_path / "parent"
+    shutil.copytree(CHART, parent / "charts/cqs")
+    needed = [{"name": "cqs", "version": cqs.__version__, "condition": "cqs.enabled"}]
+    chart = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": needed}
+    (parent / "Chart.yaml").write_text(yaml.safe_dump(chart))
+
+    parts = render(helm, {"cqs": AUDITED["audited pair with options"] | values}, parent)
+
+    assert {part["metadata"]["name"] for part in parts} == {name, f"{name}-servers", f"{name}-audit"}
+    assert find(parts, "Service", name=name)["spec"]["selector"] == {"app": name}
+    assert render(helm, {"cqs": {"enabled": False}}, parent) == []
+
+
+def test_labels_and_the_security_context_reach_every_pod(helm):
+    values = {"commonLabels": {"team": "a"}, "podLabels": {"tier": "b"}}
+    values |= {"podSecurityContext": {"runAsUser": None, "fsGroup": None}}
+    parts = render(helm, AUDITED["audited cluster"] | values)
+    specs = [part["spec"].get("jobTemplate", part)["spec"] for part in parts]
+    pods = [spec["template"] for spec in specs if "template" in spec]
+
+    assert {part["metadata"]["labels"]["team"] for part in parts} == {"a"}
+    assert len(pods) == 4
+    for pod in pods:
+        assert pod["metadata"]["labels"].items() >= {("team", "a"), ("tier", "b")}
+        assert pod["spec"]["securityContext"].keys() == {"runAsNonRoot", "seccompProfile"}
+
+
+@pytest.mark.parametrize("setup", ["embedded", "pair"])
+def test_options_and_rendering_without_kubernetes_change_no_immutable_field(helm, setup):
+    values = OPTIONS | {"setup": setup, "commonLabels": {"team": "a"}, "podLabels": {"tier": "b"}}
+    spec = find(render(helm, values), "StatefulSet")["spec"]
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+    released = {
+        "embedded": {"serviceName": "shop", "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]},
+        "pair": {"serviceName": "shop-servers", "podManagementPolicy": "Parallel"},
+    }
+
+    assert spec.pop("selector") == {"matchLabels": {"app": "shop"}}
+    assert {name: spec[name] for name in spec.keys() - {"replicas", "template", "minReadySeconds"}} == released[setup]
+
+
+def test_extras_are_added_and_secrets_stay_renewable(helm):
+    first, beside = {"name": "first", "image": "a"}, {"name": "beside", "image": "b"}
+    parts = render(helm, OPTIONS | {"extraInitContainers": [first], "extraContainers": [beside]})
+    pod = find(parts, "StatefulSet")["spec"]["template"]["spec"]
+    mounts = pod["containers"][0]["volumeMounts"]
+
+    assert (pod["initContainers"], pod["containers"][1:]) == ([first], [beside])
+    assert OPTIONS["extraVolumes"][0] in pod["volumes"] and OPTIONS["extraVolumeMounts"][0] in mounts
+    assert not any("subPath" in mount for mount in mounts)
+    assert find(parts, "Service")["spec"]["type"] == "LoadBalancer"
 
 
 @pytest.mark.parametrize("version", ["1.27", "1.37"])
@@ -154,7 +232,7 @@ def test_values_reach_the_pod_as_they_were_written(helm):
     ]
     assert "CQS_USERS_FILE" not in variables
     assert {one["secret"]["secretName"] for one in pod["volumes"] if "secret" in one} == {"mine", "certificate"}
-    for name in ("affinity", "nodeSelector", "tolerations", "serviceAccountName"):
+    for name in ("affinity", "nodeSelector", "tolerations", "serviceAccountName", "priorityClassName"):
         assert pod[name] == OPTIONS[name]
 
 
@@ -210,8 +288,19 @@ def test_the_audit_gets_the_metrics_token_and_no_other_secret_of_the_servers(hel
     assert endpoint["authorization"]["credentials"] == {"name": "mine", "key": "metrics-token"}
 
 
-def test_values_that_an_upgrade_reuses_need_no_section_for_the_audit(helm):
-    assert render(helm, {"audit": None}) == render(helm, {})
+def test_values_that_an_upgrade_reuses_need_no_newer_section(helm):
+    newer = (
+        "audit",
+        "service",
+        "embedded",
+        "pair",
+        "podLabels",
+        "commonLabels",
+        "podSecurityContext",
+        "securityContext",
+    )
+
+    assert render(helm, dict.fromkeys(newer)) == render(helm, {})
 
 
 @pytest.mark.parametrize(
@@ -223,6 +312,12 @@ def test_values_that_an_upgrade_reuses_need_no_section_for_the_audit(helm):
         ({"audit": {"secretName": "bucket"}}, "need audit.url"),
         ({"audit": AUDIT, "settings": {"journal": "sampled"}}, "decides the setting journal"),
         ({"audit": AUDIT, "image": {"repository": REPOSITORY, "tag": "1@sha256:0"}}, "set audit.image"),
+        ({"settings": {"log_levl": "debug"}}, "log_levl"),
+        ({"settings": {"log_level": "loud"}}, "debug|info"),
+        ({"secret": {"files": {"user_file": "users"}}}, "user_file"),
+        ({"enabled": False}, "needs a parent chart"),
+        ({"podLabels": {"app": "other"}}, "the label app"),
+        ({"pair": {"kind": "Deployment"}}, "needs setup: pair"),
         ({"replicas": 2}, "replicas"),
         ({"setup": "three"}, "setup"),
         ({"settings": {"master_key": "x"}}, "master_key is a secret"),

@@ -18,6 +18,7 @@ from cqs.config import Config, load
 from cqs.runtime.open_files import FILES_RESERVED
 from cqs.util.private_file import is_private
 from deploy.helm.manifests import CHART
+from deploy.helm.schema import SCHEMA, render_schema
 from tests.needs import needs
 from tests.unit.sources import ROOT
 
@@ -198,6 +199,10 @@ def test_systemd_understands_the_units(tmp_path: Path) -> None:
     )
 
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_schema_of_the_chart_has_the_present_settings() -> None:
+    assert SCHEMA.read_text() == render_schema(), "run make docs"
 
 
 def test_the_chart_has_the_version_of_the_package() -> None:
