@@ -160,6 +160,11 @@ class Pairing:
         values.switch(),
         "The provider replicates PostgreSQL's disk synchronously, so the lack of a synchronous replica is no warning.",
     )
+    database_capacity: int = setting(
+        10_000_000_000,
+        values.size(1_000_000, 10**15),
+        "Room for the database on PostgreSQL's disk, without the write-ahead log. Only an alert uses it.",
+    )
 
 
 _MINUTE_MS = 60_000

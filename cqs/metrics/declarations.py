@@ -199,6 +199,18 @@ MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tas
 STORE_SIZE = _declare(
     "cqs_store_size_bytes", Kind.GAUGE, "Size of the SQLite files, or of the tables in PostgreSQL.", scope=Scope.SHARED
 )
+DATABASE_SIZE = _declare(
+    "cqs_database_size_bytes",
+    Kind.GAUGE,
+    "Size of the whole database, without its write-ahead log (only with PostgreSQL).",
+    scope=Scope.SHARED,
+)
+DATABASE_CAPACITY = _declare(
+    "cqs_database_capacity_bytes",
+    Kind.GAUGE,
+    "The setting database_capacity (only with PostgreSQL).",
+    scope=Scope.SHARED,
+)
 DISK_SIZE = _declare(
     "cqs_disk_size_bytes", Kind.GAUGE, "Size of the file system that holds the SQLite files.", scope=Scope.SHARED
 )

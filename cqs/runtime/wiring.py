@@ -56,6 +56,8 @@ from cqs.metrics.declarations import (
     CONNECTIONS,
     CROWDED_OUT,
     CUT_OFF,
+    DATABASE_CAPACITY,
+    DATABASE_SIZE,
     DISK_FREE,
     DISK_SIZE,
     GC_GRACE,
@@ -186,6 +188,8 @@ def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics
     gauges = backend.build_gauges(metrics.commit_done)
     for metric, read in (
         (STORE_SIZE, gauges.size_bytes),
+        (DATABASE_SIZE, gauges.database_bytes),
+        (DATABASE_CAPACITY, gauges.database_capacity_bytes),
         (DISK_SIZE, gauges.disk_bytes),
         (DISK_FREE, gauges.disk_free_bytes),
         (BACKUP_AGE, gauges.backup_age_s),

@@ -66,6 +66,8 @@ class Gauges(NamedTuple):
     """Quick readers for metrics; None = this store has no such value."""
 
     size_bytes: Gauge | None = None
+    database_bytes: Gauge | None = None
+    database_capacity_bytes: Gauge | None = None
     disk_bytes: Gauge | None = None
     disk_free_bytes: Gauge | None = None
     backup_age_s: Gauge | None = None

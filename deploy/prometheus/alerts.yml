@@ -155,6 +155,16 @@ groups:
           summary: "The disk of {{ $labels.instance }} is about to be full"
           description: "Less than 100 MB is left, or it will be full within an hour at this rate. Sends are then refused."
           runbook: docs/guides/alerts.md#cqsdiskfillsup
+      - alert: CqsDatabaseFillsUp
+        expr: >-
+          max by (job) (cqs_database_size_bytes > 0.8 * cqs_database_capacity_bytes or (cqs_database_size_bytes > 0.5 * cqs_database_capacity_bytes and predict_linear(cqs_database_size_bytes[10m], 3600) > cqs_database_capacity_bytes))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The database of {{ $labels.job }} nears its database_capacity"
+          description: "When PostgreSQL's disk is full, sends are refused, and FIFO queues may not drain."
+          runbook: docs/guides/alerts.md#cqsdatabasefillsup
       - alert: CqsBackupOld
         expr: >-
           cqs_backup_age_seconds > 25 * 3600

@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -81,6 +82,8 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     assert "replication is asynchronous" in told
     assert second.get("/accepting")[0] == 503
     assert "cqs_synchronous_replica 0.0" in first.get("/metrics")[1]
+    assert "cqs_database_capacity_bytes 1e+" in first.get("/metrics")[1]
+    until(lambda: re.search(r"(?m)^cqs_database_size_bytes [1-9]", first.get("/metrics")[1]))
     assert "no synchronous replica" in first.get("/ADMIN")[1]
 
     assert run({}, "drain", "--endpoint", first.endpoint) == (

@@ -217,6 +217,8 @@ async def test_every_declared_metric_is_told_and_no_other() -> None:
     async with measured() as node:
         node.bench.engine.metrics.watch(d.CONNECTIONS, lambda: 0)
         node.bench.engine.metrics.watch(d.STORE_SIZE, lambda: 0)
+        node.bench.engine.metrics.watch(d.DATABASE_SIZE, lambda: 0)
+        node.bench.engine.metrics.watch(d.DATABASE_CAPACITY, lambda: 0)
         node.bench.engine.metrics.watch(d.BACKUP_AGE, lambda: 0)
         node.bench.engine.metrics.watch(d.CERTIFICATE_EXPIRY, lambda: 0)
         node.bench.engine.metrics.watch(d.DISK_SIZE, lambda: 0)

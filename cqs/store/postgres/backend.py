@@ -92,7 +92,11 @@ class PostgresBackend(Backend):
 
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
         self.store.commits.observers.append(observe_commit)
-        return Gauges(size_bytes=lambda: self.store.maintenance.size_bytes)
+        return Gauges(
+            size_bytes=lambda: self.store.maintenance.size_bytes,
+            database_bytes=lambda: self.store.database_bytes,
+            database_capacity_bytes=lambda: self._config.pairing.database_capacity,
+        )
 
     @asynccontextmanager
     async def _connect(self) -> AsyncIterator[Connection]:

@@ -25,7 +25,7 @@ from cqs.store.oldest import scan_heads
 from cqs.store.postgres.catalog import PostgresCatalog, to_key
 from cqs.store.postgres.connection import Connection, Pool, Rows
 from cqs.store.postgres.errors import DiskFull, Locked
-from cqs.store.postgres.maintenance import Maintenance
+from cqs.store.postgres.maintenance import PRUNE_S, Maintenance
 from cqs.store.postgres.records import Records
 from cqs.store.postgres.term import Term
 from cqs.store.postgres.url import Database
@@ -69,12 +69,14 @@ class PostgresStore(PostgresCatalog):
         self._is_open = False
         self.trouble = ""
         self.damage = Damage()
+        self.database_bytes = float("nan")
+        """As last measured."""
 
     async def open(self) -> None:
         self._tasks.append(asyncio.create_task(self._break_off()))
         await self._load()
-        loops = [keep_running(SystemClock(), loop) for loop in (self._load_claims, self.maintenance.run, self._watch)]
-        self._tasks += map(asyncio.create_task, loops)
+        loops = (self._load_claims, self.maintenance.run, self._watch, self._measure_database)
+        self._tasks += [asyncio.create_task(keep_running(SystemClock(), loop)) for loop in loops]
 
     async def rehearse(self) -> None:
         """In place of `open`, and without a term: does what the beginning of one does, and changes nothing. Raises
@@ -98,6 +100,14 @@ class PostgresStore(PostgresCatalog):
         if len(queues) == len(await self.list_names()):  # The messages of an unreadable queue are no garbage.
             living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
             self.maintenance.sweep(self._nonempty.keys() - living)
+
+    async def _measure_database(self) -> None:
+        """Only reads, so it goes on when the disk is full. Reconnecting, and reporting outages, is left to `_watch`."""
+        while not self._term.reason:
+            if reader := next((one for one in self._connections[1:] if one.is_open), None):
+                with suppress(StoreUnavailable):
+                    ((self.database_bytes,),) = await reader.query("SELECT pg_database_size(current_database())")
+            await asyncio.sleep(PRUNE_S)
 
     def _note_loss(self, reason: str) -> None:
         self._is_check_due.set()

@@ -73,6 +73,18 @@ async def test_claims_are_loaded_in_pages_and_go_when_their_window_ends(home, ma
     await until_rows(home, "claims", 0)
 
 
+async def test_the_size_of_the_database_follows_the_tables_of_others(home, monkeypatch):
+    monkeypatch.setattr(store_module, "PRUNE_S", 0.02)
+    store = await home.open()
+    ((before,),) = home.ask("SELECT pg_database_size(current_database())")
+
+    home.ask("CREATE TABLE other AS SELECT repeat('x', 1000) FROM generate_series(1, 10000)")
+
+    async with asyncio.timeout(60):
+        while not store.database_bytes > before + 5_000_000:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
 async def test_a_damaged_message_is_left_out(home, make):
     store = await home.open()
     queue, messages = await store.create(make.queue()), make.messages(3)

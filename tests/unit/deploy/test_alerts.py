@@ -155,6 +155,17 @@ CASES = {
         },
         {20: [], 35: ['instance="fast"'], 111: ['instance="fast"'], 112: []},
     ),
+    "CqsDatabaseFillsUp": Case(
+        {
+            'cqs_database_size_bytes{job="fast", instance="a"}': "0+2e8x45 stale",
+            'cqs_database_size_bytes{job="fast", instance="b"}': "_x46 9e9x20 1e9",
+            'cqs_database_size_bytes{job="steady"}': "7e9x67",
+            'cqs_database_capacity_bytes{job="fast", instance="a"}': "10e9x45 stale",
+            'cqs_database_capacity_bytes{job="fast", instance="b"}': "_x46 10e9x21",
+            'cqs_database_capacity_bytes{job="steady"}': "10e9x67",
+        },
+        {20: [], 30: ['job="fast"'], 46: ['job="fast"'], 66: ['job="fast"'], 67: []},
+    ),
     "CqsCacheErrors": Case(
         {
             'cqs_cache_errors_total{instance="a", call="take"}': "0+1x10 10x60",
