@@ -185,6 +185,16 @@ groups:
           summary: "The TLS certificate of {{ $labels.instance }} has less than 14 days left"
           description: "Once it has expired, clients refuse to connect."
           runbook: docs/guides/alerts.md#cqscertificateexpires
+      - alert: CqsNamesUnresolved
+        expr: >-
+          max by (instance) (cqs_unresolved_names) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} can't look up a host that it depends on"
+          description: "It would not follow that host to a new address, or find it after a restart."
+          runbook: docs/guides/alerts.md#cqsnamesunresolved
       - alert: CqsCacheErrors
         expr: >-
           sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0 or on (instance) max by (instance) (cqs_cache_servers_in_trouble) > 0

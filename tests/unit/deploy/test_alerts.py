@@ -142,6 +142,10 @@ CASES = {
         },
         {30: [], 70: ['instance="renewed"'], 85: []},
     ),
+    "CqsNamesUnresolved": Case(
+        {'cqs_unresolved_names{instance="brief"}': "1x2 0x12", 'cqs_unresolved_names{instance="a"}': "1x10 0x4"},
+        {2: [], 8: ['instance="a"'], 13: []},
+    ),
     "CqsDiskSpaceLow": Case(
         {'cqs_disk_free_bytes{instance="a"}': "20e9-1e9x18 20e9", 'cqs_disk_size_bytes{instance="a"}': "100e9x19"},
         {10: [], 18: ['instance="a"'], 19: []},

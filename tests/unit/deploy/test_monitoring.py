@@ -105,6 +105,7 @@ def test_dashboard_shows_nearly_everything() -> None:
         "cqs_retention_seconds",
         "cqs_leader",
         "cqs_build_info",
+        "cqs_unresolved_names",
         "cqs_backup_age_seconds",
         "cqs_repair_age_seconds",
         "cqs_gc_grace_seconds",
