@@ -273,7 +273,7 @@ class Listening:
     tls_cert: str = setting(
         "",
         values.path("file", "the path of a PEM file"),
-        "Certificate chain (PEM file); enables HTTPS only. Reloaded on SIGHUP.",
+        "Certificate chain (PEM file); enables HTTPS only. Reloaded on SIGHUP, or when its Secret is renewed.",
     )
     tls_key: str = setting("", values.path("file", "the path of a PEM file"), "Unencrypted private key (PEM file).")
 
@@ -385,7 +385,8 @@ class Security:
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),
-        "TOML file of users and access keys; edits take effect at startup and on SIGHUP. Must be readable by its owner "
+        "TOML file of users and access keys; edits take effect at startup, on SIGHUP, and when its Secret is renewed. "
+        "Must be readable by its owner "
         "only.",
     )
     users_file_removed: str = setting(
