@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.host_checks import check_host
+from cqs.doctor.public_url_checks import check_public_url
 from cqs.doctor.queue_checks import check_encryption, check_queues
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
@@ -36,6 +38,9 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         except StoreUnavailable as failure:
             unread = str(failure)
     findings += await check_start(loaded, stored, clock)
+    if url := config.listening.public_url:
+        is_running = any(one.part == f"port {config.listening.port}" for one in findings)
+        findings.append(await asyncio.to_thread(check_public_url, url, is_running=is_running))
     if stored is not None:
         findings += check_queues(stored.queues)
         findings += check_encryption(loaded, stored.queues)
