@@ -20,34 +20,38 @@ class Proxy:
         return any(f" {pod.address} " in rule for rule in self._rules)
 
     def sync(self) -> None:
-        services = self._api.list(f"/api/v1/namespaces/{self._namespace}/services")
-        services = [each for each in services if each["spec"]["clusterIP"] != "None"]
         slices = self._api.list(f"/apis/discovery.k8s.io/v1/namespaces/{self._namespace}/endpointslices")
-        rules = [_build_rule(service, slices) for service in services]
-        names = "".join(f"{each['spec']['clusterIP']} {each['metadata']['name']}\n" for each in services)
+        rules, names = [], ""
+        for service in self._api.list(f"/api/v1/namespaces/{self._namespace}/services"):
+            name, address = service["metadata"]["name"], service["spec"]["clusterIP"]
+            own = [each for each in slices if each["metadata"]["labels"]["kubernetes.io/service-name"] == name]
+            if address == "None":
+                names += "".join(f"{pod} {name}\n" for pod, _ in _list_targets(own, "ready"))
+            else:
+                names += f"{address} {name}\n"
+                rules.append(_build_rule(service, own))
         if rules != self._rules:
             self._host.run(NFT, "; ".join(["flush chain ip services output", *rules]))
         if names != self._names:
-            self._host.write("/etc/hosts", names)
+            self._host.write("/etc/hosts.new", names)
+            self._host.run("mv", "/etc/hosts.new", "/etc/hosts")
         self._rules, self._names = rules, names
 
 
 def _build_rule(service: Object, slices: list[Object]) -> str:
-    [port] = service["spec"]["ports"]
-    rule = f"add rule ip services output ip daddr {service['spec']['clusterIP']} tcp dport {port['port']}"
-    name = service["metadata"]["name"]
-    own = [each for each in slices if each["metadata"]["labels"]["kubernetes.io/service-name"] == name]
+    [exposed] = service["spec"]["ports"]
+    rule = f"add rule ip services output ip daddr {service['spec']['clusterIP']} tcp dport {exposed['port']}"
     # Pods that are stopping are used only if there is no other.
-    targets = _list_targets(own, "ready") or _list_targets(own, "serving")
+    targets = _list_targets(slices, "ready") or _list_targets(slices, "serving")
     if not targets:
         return f"{rule} reject with tcp reset"
-    choices = ", ".join(f"{number}: {target}" for number, target in enumerate(targets))
+    choices = ", ".join(f"{number}: {address} . {port}" for number, (address, port) in enumerate(targets))
     return f"{rule} dnat ip to numgen random mod {len(targets)} map {{ {choices} }}"
 
 
-def _list_targets(slices: list[Object], condition: str) -> list[str]:
+def _list_targets(slices: list[Object], condition: str) -> list[tuple[str, int]]:
     return sorted(
-        f"{endpoint['addresses'][0]} . {each['ports'][0]['port']}"
+        (endpoint["addresses"][0], each["ports"][0]["port"])
         for each in slices
         for endpoint in each["endpoints"] or []
         if endpoint["conditions"][condition]

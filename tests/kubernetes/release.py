@@ -28,7 +28,6 @@ from tests.unit.sources import ROOT
 
 SYNC_S = 1
 WAIT_S = 240
-URL = "https://cqs:9324"
 
 
 class Release(Started):
@@ -69,16 +68,17 @@ class Release(Started):
     def renew_credentials(self) -> None:
         """Replaces the certificate and the access key in the Secret. New clients know only the new ones."""
         self.key = key_id, secret = f"AKIA{secrets.token_hex(8).upper()}", secrets.token_hex(20)
-        self._certificate, private_key = create_certificate(self.client.folder / key_id, "DNS:cqs")
+        self._certificate, private_key = create_certificate(self.client.folder / key_id, "DNS:cqs,DNS:cqs-servers")
         users = f'[[user]]\nname = "app"\nkeys = [{{ id = "{key_id}", secret = "{secret}" }}]\n'
         tls = {"cert.pem": self._certificate.read_text(), "key.pem": private_key.read_text()}
         self.update_secret({"users.toml": users, **tls})
 
-    def connect(self, config: Config | None = None, key: tuple[str, str] | None = None) -> Any:
+    def connect(self, config: Config | None = None, key: tuple[str, str] | None = None, service: str = "cqs") -> Any:
         """Returns a boto3 client of the Service."""
         key_id, secret = key or self.key
         credentials = {"aws_access_key_id": key_id, "aws_secret_access_key": secret}
-        return self.client.connect(URL, verify=str(self._certificate), config=config or Config(), **credentials)
+        url = f"https://{service}:9324"
+        return self.client.connect(url, verify=str(self._certificate), config=config or Config(), **credentials)
 
     def install(self, source: Path = ROOT) -> None:
         """Installs the chart and the code of a checkout, and waits for the pods. Later pods run today's code."""

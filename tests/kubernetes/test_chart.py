@@ -28,8 +28,8 @@ CHANGE = "--set=settings.connections_max=900"
 BAD_CHANGE = "--set=settings.connections_max=-1"
 
 
-def build_traffic(release, config=None, clients=2):
-    return Traffic([release.connect(config) for _ in range(clients)])
+def build_traffic(release, config=None, clients=2, service="cqs"):
+    return Traffic([release.connect(config, service=service) for _ in range(clients)])
 
 
 def replace_servers(release, action, *arguments):
@@ -37,6 +37,10 @@ def replace_servers(release, action, *arguments):
     action(*arguments)
     release.wait_for_rollout(former)
     assert [server.exit_codes for server in former] == [[0]] * len(former)
+
+
+def find_active(release):
+    return next(server for server in release.list_servers() if is_answering(server.host, READY_URL))
 
 
 def lose_node(release, server):
@@ -79,24 +83,29 @@ def test_clients_go_on_through_an_upgrade_a_rollback_and_the_loss_of_a_node(requ
         release.wait_for_rollout([first])
 
     with build_traffic(release, clients=6) as stock, build_traffic(release, RECOMMENDED, clients=6) as recommended:
-        active = next(server for server in release.list_servers() if is_answering(server.host, READY_URL))
+        active = find_active(release)
         lose_node(release, active)
         release.wait_for_rollout([active])
         for name, each in {"default": stock, "recommended": recommended}.items():
             each.expect_progress()
             each.expect_no_loss()
-            seconds = sorted(round(longest, 1) for longest in each.longest_calls_s)
-            print(f"{setup}, {name} timeouts: each client's longest call took {seconds} s; errors: {each.errors}")
+            print(f"{setup}, Service cqs, {name} timeouts: {each.describe()}")
 
 
 @needs_postgres
 def test_an_upgrade_of_a_pair_with_a_dead_node_leaves_the_living_server_up(pair):
     pair.install()
-    dead, living = pair.list_servers()
-    lose_node(pair, dead)
+    with build_traffic(pair, RECOMMENDED, clients=6, service="cqs-servers") as headless:
+        dead = find_active(pair)
+        lose_node(pair, dead)
+        headless.expect_progress()
+        headless.expect_no_loss()
+    print(f"pair, Service cqs-servers, recommended timeouts: {headless.describe()}")
+    assert headless.errors == []
+    [living] = pair.list_servers()
     pair.wait_until(lambda: pair.proxy.is_using(living.host) and not pair.proxy.is_using(dead.host))
 
-    with build_traffic(pair) as traffic:
+    with Traffic([pair.connect(), pair.connect(RECOMMENDED, service="cqs-servers")]) as traffic:
         pair.upgrade(CHANGE)
         pair.wait_until(lambda: pair.api.list(f"{pair.path}/pods?fieldSelector=status.phase=Pending"))
         traffic.expect_progress()
@@ -121,7 +130,7 @@ def test_a_pair_of_0_5_is_upgraded_and_made_a_deployment_without_an_outage(pair,
         former = pair.list_servers()
         pair.api.delete(f"{workloads}/statefulsets/cqs", propagationPolicy="Orphan")
         pair.wait_until(lambda: not pair.api.list(f"{workloads}/statefulsets"))
-        pair.upgrade()
+        pair.upgrade("--set=pair.kind=Deployment")
         pair.api.delete(f"{pair.path}/pods/cqs-1")
         pair.wait_until(lambda: pair.api.get(f"{workloads}/deployments/cqs")["status"].get("availableReplicas"))
         pair.api.delete(f"{pair.path}/pods/cqs-0")

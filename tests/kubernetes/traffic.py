@@ -22,7 +22,7 @@ class Traffic(Started):
     """Each client sends, receives and deletes in rounds, on its own connection. A backlog stays in the queue, so that
     there are messages to lose at every moment.
 
-    `errors` are those that boto3's retries did not hide. `longest_calls_s` has a figure for each client."""
+    `errors` are those that boto3's retries did not hide."""
 
     def __init__(self, clients: Sequence[Any]) -> None:
         self._clients = clients
@@ -32,7 +32,7 @@ class Traffic(Started):
         self._stopping = threading.Event()
         self._threads = ThreadPoolExecutor(len(clients))
         self.errors: list[Exception] = []
-        self.longest_calls_s = [0.0] * len(clients)
+        self._longest_calls_s = [0.0] * len(clients)
 
     def start(self) -> None:
         created = self._clients[0].create_queue(QueueName=uuid.uuid4().hex, Attributes={"VisibilityTimeout": "10"})
@@ -66,6 +66,10 @@ class Traffic(Started):
 
         wait_until(receive_rest, explain=lambda: f"lost: {self._sent - self._received}")
 
+    def describe(self) -> str:
+        seconds = sorted(round(longest, 1) for longest in self._longest_calls_s)
+        return f"each client's longest call took {seconds} s; errors: {self.errors}"
+
     def _run(self, number: int) -> None:
         while not self._stopping.wait(ROUND_PAUSE_S):
             try:
@@ -91,4 +95,4 @@ class Traffic(Started):
         try:
             return getattr(self._clients[number], action)(QueueUrl=self._queue, **arguments)
         finally:
-            self.longest_calls_s[number] = max(self.longest_calls_s[number], time.monotonic() - started)
+            self._longest_calls_s[number] = max(self._longest_calls_s[number], time.monotonic() - started)
