@@ -118,6 +118,21 @@ def test_an_upgrade_of_a_pair_with_a_dead_node_leaves_the_living_server_up(pair)
 
 
 @needs_postgres
+def test_an_upgrade_that_would_stop_the_last_server_of_a_stateful_set_is_refused(pair, version_0_5):
+    pair.install(version_0_5)
+    dead, living = pair.list_servers()
+    lose_node(pair, dead)
+    path = f"/apis/apps/v1/namespaces/{pair.namespace}/statefulsets/cqs"
+    pair.wait_until(lambda: pair.api.get(path)["status"].get("readyReplicas") == 1)
+
+    refused = pair.upgrade(CHANGE, check=False)
+
+    assert "would stop cqs-1, the only ready server" in refused.stderr
+    assert pair.list_servers() == [living]
+    assert is_accepted(pair.connect(RECOMMENDED))
+
+
+@needs_postgres
 def test_a_pair_of_0_5_is_upgraded_and_made_a_deployment_without_an_outage(pair, version_0_5):
     workloads = f"/apis/apps/v1/namespaces/{pair.namespace}"
     pair.install(version_0_5)
