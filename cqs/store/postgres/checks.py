@@ -22,6 +22,7 @@ from cqs.store.postgres.election import decode_server
 from cqs.store.postgres.url import Database, Host
 from cqs.util.finding import Finding, check_clock, error, ok, warning
 from cqs.util.plural import counted
+from cqs.util.resolver import Unresolved
 
 SNAPSHOT_AGE_MAX = 100_000
 """Transactions: a few minutes of a busy server."""
@@ -84,6 +85,8 @@ async def check_postgres(database: Database, clock: Clock, is_disk_replicated: b
 
 def _describe(host: Host, failure: StoreUnavailable) -> tuple[str, str, str]:
     """The part, the text and what to do. A host that has answered does not need to be started."""
+    if isinstance(failure.__cause__, Unresolved):
+        return f"postgres {host}", failure.__cause__.reason, failure.__cause__.remedy
     is_silent = isinstance(failure.__cause__, OSError) and not isinstance(failure.__cause__, ssl.SSLError)
     text = str(failure).removeprefix(f"PostgreSQL at {host}").lstrip(": ")
     return f"postgres {host}", text, "start it, or correct the setting postgres" if is_silent else ""
