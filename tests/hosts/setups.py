@@ -154,4 +154,6 @@ def start_cassandra(network: Network, *hosts: Host, has_jmx: bool = False) -> Ri
     with network.switch.entered():
         for node in ring.nodes:
             node.wait()
+        for node in ring.nodes if len(hosts) > 1 else ():
+            ring._wait_until_joined(node)
     return ring

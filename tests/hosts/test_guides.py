@@ -142,8 +142,9 @@ def check_service(site, key):
     for host in site.hosts:
         log = host.log.read_text()
         assert all(one in log for one in (f"--endpoint-url {site.url}", f'url="{site.url}"', f"{site.url}/ADMIN"))
-        report = site.run_doctor(host)
-        assert all(one.name in report for one in site.hosts)
+        assert "All is well." in site.run_doctor(host)
+    command = site.guide.find_command("cqs doctor --endpoint")
+    print(run_shell(site.hosts[0], command, AWS_CA_BUNDLE=str(site.authority.file), **key))
     time.sleep(max(0, end - time.monotonic()))
     application.exchange()
     return application
@@ -182,6 +183,7 @@ def test_the_guide_of_the_pair(network):
     site.start_servers(first, second)
     site.start_balancers("deploy/pair/haproxy.cfg")
     application = check_service(site, key)
+    assert "queue1:9324 is active; standing by: queue2:9324" in site.run_doctor(first.host)
 
     application.send()
     site.drain_first_server()
