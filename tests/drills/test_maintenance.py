@@ -150,9 +150,8 @@ def back_up(nodes: list[Node], backup: Path) -> None:
 def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
     (apply,), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
     cluster.apis[0].stop()
-    place = f"{nodes[0].address}:{nodes[0].port}"
     config = backup / "cqs.toml"
-    config.write_text(f'cassandra = ["{place}"]')
+    config.write_text(f'cassandra = ["{nodes[0].address}"]\ncassandra_port = {nodes[0].port}')
     apply[apply.index("/etc/cqs.toml")] = str(config)
     subprocess.run([sys.executable, "-m", "cqs", *apply], check=True, timeout=WAIT_S)
     with connect(nodes[0]) as session:
