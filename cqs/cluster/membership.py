@@ -19,10 +19,12 @@ from cqs.cache.router import Router
 from cqs.clock import Clock
 from cqs.cluster.clock_skew import ClockSkew
 from cqs.cluster.exclusion import LAPSED, Exclusion
+from cqs.cluster.failover import filter_serving, find_unreaching
 from cqs.cluster.roster import Roster
 from cqs.cluster.server_lists import ServerLists
 from cqs.errors import CqsError, Lapsed, ServiceUnavailable
 from cqs.sharding.load import Report
+from cqs.sharding.server_list import ServerState
 from cqs.store.coordination import Coordination, Node, keep_newest
 
 HEARTBEAT_MS = 1_000
@@ -250,6 +252,16 @@ class Membership:
     def is_another_better_connected(self) -> bool:
         """Whether another serving node reaches all cache servers that this one does, and more."""
         return any(node.is_open and set(node.lost) < set(self.me.lost) for node in self.others)
+
+    def should_shed_clients(self) -> bool:
+        """Whether this node lacks a cache server that is in use, while at least half of the serving nodes reach them
+        all and are not drained. So the nodes that shed their clients are never the majority."""
+        if self._router is None or self.store_problem:
+            return False
+        used, serving = self._router.list.select(ServerState.IN), filter_serving(self.nodes)
+        lacking = {node.name for server in used for node in find_unreaching(serving, server)}
+        able = [node for node in serving if node.name not in lacking and not node.is_draining]
+        return self.me.name in lacking and 2 * len(able) >= len(serving)
 
     def is_dead(self, incarnation: str) -> bool:
         """Whether this incarnation of a node is over."""

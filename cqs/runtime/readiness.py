@@ -1,6 +1,7 @@
 """Checks a server's dependencies every few seconds, for /ready, the console and the log.
 
     fatal      /ready answers 503               the data file vanished, Cassandra is unreachable, a duplicate node name
+    shedding   503 too, but calls are served    a Redis that is unreachable from here, but not from the other nodes
     degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
                and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written, a
                                                 Cassandra node that refuses the password or a statement, expired
@@ -28,6 +29,9 @@ from cqs.util.failures import Failures
 CHECK_S = 2.0
 CLOCK_SKEW_MS_MAX = 2_000
 """More than delayed heartbeats can explain."""
+SHED_CHECKS = 3
+"""So many checks in a row outlast the time in which all nodes notice that a Redis server has failed, or is back."""
+_SHEDDING = "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server."
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
 _log = structlog.get_logger("cqs.readiness")
 
@@ -61,6 +65,7 @@ class Readiness:
         self._journal = journal
         self._expiry = expiry
         self.fatal = ""
+        self._shed_checks = 0
         self.failures = Failures()
         """Of the background work that is reported."""
         self.sources: dict[str, Callable[[], str]] = {}
@@ -73,11 +78,16 @@ class Readiness:
         """As sentences."""
         return tuple(one.text for one in self._troubles.values())
 
+    def is_shedding(self) -> bool:
+        """Whether clients should move to other nodes, although their calls succeed here."""
+        return self._shed_checks >= SHED_CHECKS
+
     def explain_refusal(self) -> str:
-        """Why no call is served; "" = they are. A node that may not serve also names the store's trouble, which is the
-        usual cause."""
+        """Why calls should not come here; "" = they may. A node that may not serve also names the store's trouble,
+        which is the usual cause."""
         refusal, store = self._membership.exclusion.refusal, self._troubles.get("store")
-        return self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
+        reason = self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
+        return reason or (" ".join([_SHEDDING, *self.troubles]) if self.is_shedding() else "")
 
     def list_first_texts(self) -> list[str]:
         """The troubles in the words that were logged when they began, which do not change while they last."""
@@ -117,6 +127,7 @@ class Readiness:
             self.fatal = trouble
         if trouble:
             found.insert(0, make_degradation("data", trouble))
+        self._shed_checks = self._shed_checks + 1 if self._membership.should_shed_clients() else 0
         self._log_changes({one.kind: one for one in found})
 
     def _log_changes(self, found: dict[str, Degradation]) -> None:

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.extended
 HOLD_S = 8
 SERVES, FORWARDS, REFUSES = (200, 200, 200), (200, 503, 200), (200, 503, 503)
 """The statuses of /health, /ready and /accepting."""
-SERVED, REFUSED = (200, False), (503, True)
+SERVED, SHED, REFUSED = (200, False), (200, True), (503, True)
 """The status of a call, and whether its connection is closed."""
 
 
@@ -180,10 +180,11 @@ class TestCluster:
             yield cluster
 
     @pytest.mark.parametrize(
-        ("cut", "expected", "status"),
-        [("node", SERVES, "ok"), ("cache", SERVES, "degraded"), ("database", REFUSES, "unavailable")],
+        ("cut", "expected", "outcome"),
+        [("node", SERVES, SERVED), ("cache", REFUSES, SHED), ("database", REFUSES, REFUSED)],
     )
-    def test_probes_of_a_node_that_is_cut_off_tell_what_becomes_of_a_call(self, cluster, cut, expected, status):
+    def test_probes_of_a_node_that_is_cut_off_tell_what_becomes_of_a_call(self, cluster, cut, expected, outcome):
+        status = "ok" if expected == SERVES else "unavailable"
         first, second = cluster.servers
         hosts = {"node": second.host, "cache": cluster.cache, "database": cluster.database}
         sqs = cluster.client.connect(second.url)
@@ -196,7 +197,7 @@ class TestCluster:
         try:
             wait_for((expected, status, SERVES), look, HOLD_S)
             sent = call(cluster, first, "SendMessage", QueueUrl=url, MessageBody="x")
-            assert sent == (SERVED if expected == SERVES else REFUSED)
+            assert sent == outcome
             if sent == REFUSED:
                 cluster.client.connect(cluster.url).send_message(QueueUrl=url, MessageBody="x")
             wait_until(lambda: sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get("Messages"))

@@ -53,7 +53,7 @@ class Scene:
         self.may_answer, self.has_acted = asyncio.Event(), asyncio.Event()
         self.may_answer.set()
         self.before_answer = lambda: None
-        self.why_not_ready = ""
+        self.why_not_ready, self.is_shedding = "", False
 
     async def start(self):
         self.world = await make_world(waits=True)
@@ -61,7 +61,8 @@ class Scene:
         self.is_pipelined, self.reject = False, self.world.dispatcher.reject
         fingerprint = hashlib.sha256(self.tls.client.get_ca_certs(True)[0]).digest() if self.tls else b""
         host = Host(KEY, lambda: fingerprint, lambda: True)
-        await self.listen(HttpServer(Site(self, lambda: self.why_not_ready), host=host, is_fast=self.lane != "aiohttp"))
+        site = Site(self, lambda: self.why_not_ready, is_shedding=lambda: self.is_shedding)
+        await self.listen(HttpServer(site, host=host, is_fast=self.lane != "aiohttp"))
         if self.lane.startswith("standby"):
             await self.listen(HttpServer(Site(await self.build_standby()), is_fast=self.lane == "standby"))
 
@@ -398,3 +399,12 @@ async def test_only_a_server_that_cannot_serve_closes_after_a_503(scene):
     answers.append(await read_all(await scene.connect(SEND)))
 
     assert [(one[:12], one.count(b"Connection: close")) for one in answers] == [(b"HTTP/1.1 503", 1)] * 2
+
+
+@on_lanes("fast", "aiohttp")
+async def test_a_node_that_sheds_its_clients_serves_a_call_and_then_closes(scene):
+    scene.is_shedding = True
+
+    answer = await read_all(await scene.connect(SEND))
+
+    assert (answer[:12], answer.count(b"Connection: close")) == (b"HTTP/1.1 200", 1)

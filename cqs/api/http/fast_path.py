@@ -49,7 +49,7 @@ class FastPath:
         is_last: Callable[[Reply], bool] = lambda _: False,
     ) -> None:
         """`fallback` creates the protocol for a connection that is handed over with these bytes. `is_last`: whether a
-        reply with the status 503 ends its connection."""
+        reply ends its connection."""
         self.use(dispatcher)
         self.connections = connections
         self.limits = limits
@@ -345,7 +345,7 @@ class FastConnection(asyncio.Protocol):
         self.since_s = self._loop.time()
         transport = self._transport
         if transport is not None and not is_written:
-            if reply.status == 503 and self._fast_path.is_last(reply):
+            if self._fast_path.is_last(reply):
                 self._is_last, reply = True, announce_close(reply)
             if self._is_half_closed and reply.undelivered is not None:
                 self.abort()

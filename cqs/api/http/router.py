@@ -58,6 +58,8 @@ class Site:
     """They appear in /health."""
     front: str = ""
     """Where a browser at / or /admin is sent, relative to /."""
+    is_shedding: Callable[[], bool] = bool
+    """Whether even a successful call ends its connection."""
 
 
 class Router:
@@ -119,7 +121,9 @@ class Router:
     def is_last(self, reply: Reply) -> bool:
         """Whether the connection ends with this reply, because the server can't serve. The client's next attempt then
         needs a new one, which a balancer of connections or DNS can lead to another server."""
-        return reply.status == 503 and (STANDBY in reply.headers or bool(self.site.why_not_ready()))
+        if reply.status != 503:
+            return self.site.is_shedding()
+        return STANDBY in reply.headers or bool(self.site.why_not_ready())
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answers any request that is not for a mounted application."""

@@ -12,9 +12,11 @@ from cqs.cache.interface import Residency
 from cqs.cluster.failover import DOWN_S, FORGIVEN_MS, QUIET_S
 from cqs.cluster.server_changes import add_server, list_servers, remove_server
 from cqs.errors import InvalidParameterValue, StoreUnavailable, UnsupportedOperation
+from cqs.runtime.readiness import SHED_CHECKS, Readiness
 from cqs.service import delete, revisibility
 from cqs.sharding.server_list import ListedServer, ServerState
 from cqs.sharding.shard import shard_of
+from cqs.store.backend import Health
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.cluster import Town
 from tests.engine import make_bench
@@ -111,6 +113,39 @@ async def test_a_server_is_taken_out_by_a_majority(town, cut_off, expected):
     await town.pass_ms(10_000)
 
     assert list_in(town) == expected
+
+
+@pytest.mark.parametrize(
+    ("cuts", "drained", "expected"),
+    [
+        ({"x": "a"}, "", "a"),
+        ({"x": "a", "y": "a"}, "", "a"),
+        ({"x": "a"}, "bc", ""),
+        ({"x": "ab"}, "", ""),
+        ({"x": "a", "y": "b"}, "", ""),
+        ({"x": "abc", "y": "abc"}, "", ""),
+    ],
+    ids=str,
+)
+async def test_a_node_without_a_server_is_not_ready_while_enough_others_can_serve(town, cuts, drained, expected):
+    cache = mock.Mock(reports=mock.AsyncMock(return_value={}))
+    probes = {name: Readiness(Health, cache, node.engine.cluster.membership) for name, node in town.nodes.items()}
+
+    async def check():
+        for probe in probes.values():
+            await probe.check()
+        return "".join(name for name, probe in probes.items() if probe.explain_refusal())
+
+    for name in drained:
+        town.nodes[name].engine.cluster.membership.drain(True)
+    for server, names in cuts.items():
+        town.cut(server, *names)
+    await town.pass_ms(10_000)
+    assert [await check() for _ in range(SHED_CHECKS)] == [""] * (SHED_CHECKS - 1) + [expected]
+
+    town.mend()
+    await town.pass_ms(2_000)
+    assert await check() == ""
 
 
 async def test_short_outages_do_not_add_up(town):
