@@ -22,7 +22,7 @@ _OTHER_VARIABLES = ("config", "endpoint", "zero_hop")
 
 def render_schema() -> str:
     """Returns the text of the schema with the present settings."""
-    rules: dict[str, dict[str, str]] = {name: {} for name in _OTHER_VARIABLES}
+    rules: dict[str, dict[str, object]] = {name: {} for name in _OTHER_VARIABLES}
     for setting in settings(Config):
         rules[setting.name] = _describe(setting.kind)
         if setting.kind.is_secret:
@@ -32,9 +32,11 @@ def render_schema() -> str:
     return SCHEMA.read_text().partition(_DEFINITIONS)[0] + _DEFINITIONS + text + "\n}\n"
 
 
-def _describe(kind: Kind) -> dict[str, str]:
-    """The server takes a choice in any case, and with quotes or spaces around it. Helm's patterns are those of Go."""
-    return {"pattern": rf"(?i)^\W*({kind.name})\W*$"} if re.fullmatch(r"[\w-]+(\|[\w-]+)+", kind.name) else {}
+def _describe(kind: Kind) -> dict[str, object]:
+    """The server takes a choice in any case, and with quotes or spaces around it. Helm's patterns are those of Go.
+    The type refuses an unquoted `off`, which YAML makes false."""
+    is_choice = re.fullmatch(r"[\w-]+(\|[\w-]+)+", kind.name)
+    return {"type": ["string", "null"], "pattern": rf"(?i)^\W*({kind.name})\W*$"} if is_choice else {}
 
 
 if __name__ == "__main__":

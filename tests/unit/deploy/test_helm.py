@@ -313,6 +313,7 @@ def test_values_that_an_upgrade_reuses_need_no_newer_section(helm):
         ({"audit": AUDIT, "settings": {"journal": "sampled"}}, "decides the setting journal"),
         ({"audit": AUDIT, "image": {"repository": REPOSITORY, "tag": "1@sha256:0"}}, "set audit.image"),
         ({"settings": {"log_levl": "debug"}}, "log_levl"),
+        ({"settings": {"journal": False}}, "journal"),
         ({"settings": {"log_level": "loud"}}, "debug|info"),
         ({"secret": {"files": {"user_file": "users"}}}, "user_file"),
         ({"enabled": False}, "needs a parent chart"),
