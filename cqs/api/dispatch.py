@@ -32,6 +32,7 @@ from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
 from cqs.api.families import Family, negotiate
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
+from cqs.api.protocol import other_services
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.request import SLICE_BYTES, STANDBY, VIEW, Client, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
@@ -261,7 +262,8 @@ class Dispatcher:
                 except ServiceUnavailable as failure:
                     error = failure
             action = action or codec.find_action(request, head)
-            code, reply = self._error_reply(family, codec, error, request_id, action)
+            refused = None if action else self._refuse_other_service(request, head, request_id)
+            code, reply = refused or self._error_reply(family, codec, error, request_id, action)
         finally:
             if permit is not None:
                 permit.resize(0)
@@ -292,7 +294,8 @@ class Dispatcher:
         request_id = self.request_ids.next()
         family, codec = negotiate(request, head, self._is_strict)
         action = codec.find_action(request, head)
-        code, reply = self._error_reply(family, codec, error, request_id, action)
+        refused = None if action else self._refuse_other_service(request, head, request_id)
+        code, reply = refused or self._error_reply(family, codec, error, request_id, action)
         self._record(action, code, took_ns)
         return self._with_cors(reply, head)
 
@@ -326,6 +329,14 @@ class Dispatcher:
             reply.headers.append((b"Retry-After", b"%d" % error.retry_after_s))
             self.admission.shed_count += isinstance(error, Overloaded)
         return entry.query_code, reply
+
+    def _refuse_other_service(self, request: Request, head: Head, request_id: str) -> tuple[str, Reply] | None:
+        """As `_error_reply`, if the request is for a service that CQS lacks."""
+        service = other_services.find_service(request, head)
+        if not service:
+            return None
+        self._failures.log_hint(SqsError(other_services.CODE).hinted(other_services.explain(service)), request_id, "")
+        return other_services.CODE, other_services.write_refusal(service, request, head, request_id)
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:
         return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))

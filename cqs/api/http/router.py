@@ -21,7 +21,7 @@ from aiohttp import hdrs, web
 from multidict import CIMultiDict
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.errors import HttpError
+from cqs.api.errors import BadRequest, HttpError
 from cqs.api.http import localstack_probes
 from cqs.api.http.body import Body
 from cqs.api.http.connection import report_undelivered
@@ -29,7 +29,8 @@ from cqs.api.http.exchange import Exchange, build_server_options, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.responses import ReplyWriter, announce_close
-from cqs.api.request import SLICE_BYTES, STANDBY, Reply, Request
+from cqs.api.protocol import other_services
+from cqs.api.request import SLICE_BYTES, STANDBY, Reply, Request, index_headers
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
@@ -60,6 +61,8 @@ class Site:
     """Where a browser at / or /admin is sent, relative to /."""
     is_shedding: Callable[[], bool] = bool
     """Whether even a successful call ends its connection."""
+    on_stop: Callable[[], None] = lambda: None
+    """Called when a stopping server takes no more requests, before it waits for the handlers that run."""
 
 
 class Router:
@@ -81,6 +84,7 @@ class Router:
 
     async def stop(self, stop_s_max: float) -> None:
         """Waits so long for the handlers that run, cancels the rest, and stops the applications. Idempotent."""
+        self.site.on_stop()
         await _shut_down(list(self._runners.values()), stop_s_max)
 
     @asynccontextmanager
@@ -108,6 +112,8 @@ class Router:
         path = request.target.partition(b"?")[0].decode("utf-8", "surrogateescape")
         mount = self._find_mount(path)
         methods = None if mount or path in _PROBE_PATHS else METHODS
+        if methods is None and other_services.find_service(request, index_headers(request.headers)) == "S3":
+            return BadRequest(other_services.explain("S3"))  # A bucket may be named `health` or `metrics`.
         problem = find_violation(request.method, request.target, is_http_11, request.headers, self._limits, methods)
         return problem or cast(web.Server, self._runners[mount].server)
 
