@@ -92,13 +92,8 @@ _log = structlog.get_logger("cqs.server")
 def run(loaded: Loaded[Config]) -> int:
     """Serves until told to stop; returns the exit code. Raises ConfigError, CannotStart, StoreUnavailable."""
     config = loaded.config
-    logging = config.logging
-    logs.set_up(logging.log_level, logging.log_format)
-    for warning in loaded.warnings:
-        _log.warning("check_settings", reason=warning)
-    open_files.raise_limit()
-    certificate = load_certificate(config.listening)
-    if reload := _build_reload(config, certificate):
+    certificate = prepare_process(loaded)
+    if reload := build_reload(config, certificate):
         signal.signal(signal.SIGHUP, lambda number, frame: reload())
     sockets = open_sockets(config.listening, is_checked=config.security.auth != "open")
     try:
@@ -108,6 +103,17 @@ def run(loaded: Loaded[Config]) -> int:
     finally:
         for opened in sockets:
             opened.close()
+
+
+def prepare_process(loaded: Loaded[Config]) -> Certificate | None:
+    """Sets up the log and the limit on open files, and loads the certificate. Raises ConfigError."""
+    config = loaded.config
+    logging = config.logging
+    logs.set_up(logging.log_level, logging.log_format)
+    for warning in loaded.warnings:
+        _log.warning("check_settings", reason=warning)
+    open_files.raise_limit()
+    return load_certificate(config.listening)
 
 
 def _run_one(
@@ -135,7 +141,7 @@ def _run_one(
             worker.report_ready(banner)
 
     async def serve_until_signal() -> int:
-        stop = Shutdown(_build_reload(loaded.config, certificate))
+        stop = Shutdown(build_reload(loaded.config, certificate))
         return await serve(loaded, sockets, certificate, SystemClock(), stop, on_serving, worker)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -160,7 +166,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
         config.clustering.workers,
         config.bounds.stop_timeout_ms / 1_000,
         lambda banner: announce(banner, config.logging.log_format, workers=config.clustering.workers),
-        reload=_build_reload(config, certificate),
+        reload=build_reload(config, certificate),
         tick=tick,
     )
     try:
@@ -210,6 +216,7 @@ class _Process:
     on_serving: Callable[[Engine, Banner], None]
     worker: Worker | None
     uploader: Uploader | None
+    extend_site: Callable[[Site], Site]
 
 
 @dataclass(slots=True)
@@ -268,12 +275,15 @@ async def serve(
     stop: Shutdown,
     on_serving: Callable[[Engine, Banner], None],
     worker: Worker | None = None,
+    extend_site: Callable[[Site], Site] = lambda site: site,
 ) -> int:
     """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
     backend = backends.build_backend(loaded.config, clock)
     uploader = wiring.build_uploader(loaded.config, SystemClock())
-    process = _Process(loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader)
+    process = _Process(
+        loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader, extend_site
+    )
     async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
         stack.callback(asyncio.create_task(keep_running(SystemClock(), RESOLVER.run)).cancel)
         if certificate is not None:
@@ -524,6 +534,7 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),
         front=mounts.console_url(config, "").removeprefix("/"),
     )
+    site = process.extend_site(site)
     http = gateway.http if gateway else HttpServer(site, limits=wiring.build_http_limits(config))
     wiring.watch_http(engine, http)
     async with gateway.serve_term(site) if gateway else _listen(http, engine, process):
@@ -560,7 +571,7 @@ def _why_not_ready(server: _Server, stop: Shutdown) -> str:
     return server.readiness.explain_refusal() or (server.pair.election.refusal if server.pair else "")
 
 
-def _build_reload(config: Config, certificate: Certificate | None) -> Callable[[], None] | None:
+def build_reload(config: Config, certificate: Certificate | None) -> Callable[[], None] | None:
     """What SIGHUP does at once; None if there is no file to reload, and it stops the server."""
     return partial(_reload, certificate) if certificate is not None or config.security.users_file else None
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from cqs.config import stray, values
+from cqs.config import stray, testing, values
 from cqs.config.file import read_file
 from cqs.config.queues import DeclaredQueue, read_queues
 from cqs.config.schema import Schema, Setting, sections
@@ -88,6 +88,9 @@ def load_schema(
     given = _from_file(table, known, f"file {path}") | outside
     if "template_parameters" in given.keys() - asked and given["template_parameters"].value:
         warnings.append("template_parameters: ignored, because config names no CloudFormation template")
+    if "testing" in given and _read(known["testing"], given["testing"]):
+        _check_testing(given, known)
+        given = {name: Given(value, given["testing"].origin) for name, value in testing.IMPLIED.items()} | given
     origins = {name: given[name].origin if name in given else "default" for name in known}
     parts: dict[str, dict[str, Any]] = {section: {} for section, _ in sections(schema)}
     for setting in known.values():
@@ -103,6 +106,20 @@ def load_schema(
             f"config: file {path}: queue {queue.name}: {text}" for text in describe_unknown_tags(dict(queue.tags))
         ]
     return Loaded(schema(**built), origins, queues, tuple(warnings), topics)
+
+
+def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> None:
+    """Raises ConfigError for a setting that asks for a store. CQS_DATA_DIR does not: the image always sets it."""
+    for name, one in given.items():
+        if name in testing.REQUIRED:
+            is_conflict = _read(known[name], one) != known[name].kind.read(testing.REQUIRED[name])
+        else:
+            is_conflict = name == "postgres" or (name == "data_dir" and not one.origin.startswith("environment"))
+        if is_conflict:
+            raise ConfigError(
+                f"{name}: ({one.origin}) can't be used with testing ({given['testing'].origin}), which runs one "
+                "process in memory; leave out one of them"
+            )
 
 
 def _read(setting: Setting, given: Given) -> object:

@@ -288,6 +288,12 @@ class Storage:
         "Directory of the SQLite database, the journal and the log of changes; created if missing.",
     )
     is_in_memory: bool = setting(False, values.switch(), "Keep everything in memory; nothing survives a restart.")
+    is_testing: bool = setting(
+        False,
+        values.switch(),
+        "Run a server for tests, in memory: POST /_cqs/reset empties it, and POST /_cqs/advance?seconds=N moves its "
+        "clock. purge_wait and console are off unless set.",
+    )
     body_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),

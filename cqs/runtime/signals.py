@@ -26,6 +26,7 @@ class Shutdown:
         """`reload`: SIGHUP calls this instead, and sets `reload_requested`, even under `nohup`."""
         self.requested = asyncio.Event()
         self.reload_requested = asyncio.Event()
+        self.is_signalled = False
         self._loop = asyncio.get_running_loop()
         self._requested_s = 0.0
         for number in stop_signals():
@@ -54,8 +55,8 @@ class Shutdown:
 
     def _on_signal(self, number: int) -> None:
         now_s = self._loop.time()
-        if not self.requested.is_set():
-            self._requested_s = now_s
+        if not self.is_signalled:
+            self.is_signalled, self._requested_s = True, now_s
             self.requested.set()
         elif now_s - self._requested_s > SAME_SIGNAL_S:
             os._exit(128 + number)

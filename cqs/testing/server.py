@@ -26,8 +26,7 @@ from cqs.errors import CannotStart, ConfigError, CqsError
 ENDPOINT_VARIABLE = "AWS_ENDPOINT_URL_SQS"
 ANSWER_S_MAX = 120.0
 STOP_S_MAX = 10.0
-ADVANCE_S_MAX = 10 * 365 * 86_400
-"""In total. Far beyond any retention, and well within the time that a message's address can hold."""
+_ERRORS: dict[str, type[Exception]] = {"ConfigError": ConfigError, "ValueError": ValueError}
 
 
 class Server:
@@ -49,14 +48,13 @@ class Server:
         self._numbers = itertools.count()
         self._child: _Child | None = None
         self._environ: dict[str, str] = {}
-        self._advanced_s = 0.0
         self._reset_at = 0
         """The size of the log then."""
 
     def __enter__(self) -> Self:
         if self._child is not None:
             raise RuntimeError("the server is running already")
-        self._child, self._advanced_s, self._reset_at = _Child(), 0.0, 0
+        self._child, self._reset_at = _Child(), 0
         try:
             self._environ = self._call("start", self._settings)
         except BaseException:
@@ -95,17 +93,13 @@ class Server:
     def advance(self, seconds: float | timedelta) -> None:
         """Moves the server's clock forward; it keeps running from there. On return, messages whose time has come are
         visible or expired, and waiting receives have taken them, or ended if their own wait is over."""
-        by_s = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
-        if not 0 <= by_s <= ADVANCE_S_MAX - self._advanced_s:
-            raise ValueError(f"can't advance by {seconds!r}: the clock moves only forward, ten years at most")
-        self._call("advance", by_s)
-        self._advanced_s += by_s
+        self._call("advance", seconds.total_seconds() if isinstance(seconds, timedelta) else float(seconds))
 
     def reset(self) -> None:
         """Makes the server as it was at the start: only declared queues and topics, no messages, the real time.
         Waiting receives return nothing, and connections are closed, as by a restart."""
         self._call("reset")
-        self._advanced_s, self._reset_at = 0.0, self._get_child().measure_log()
+        self._reset_at = self._get_child().measure_log()
 
     def _get_child(self) -> _Child:
         if self._child is None:
@@ -126,7 +120,7 @@ class Server:
                 kind = CannotStart if command == "start" else CqsError
                 raise kind(f"the server did not answer; its log:\n{child.read_log()}") from failure
         if error:
-            raise (ConfigError if error == ConfigError.__name__ else CannotStart)(result)
+            raise _ERRORS.get(error, CannotStart)(result)
         return result
 
 

@@ -1,8 +1,4 @@
-"""The process of a `cqs.testing.Server`: `python -m cqs.testing.serving SOCKET`.
-
-A reset stops the server and builds a new one on the same listening sockets, so that no state can survive it, and a
-client that connects meanwhile waits in the backlog.
-"""
+"""The process of a `cqs.testing.Server`: `python -m cqs.testing.serving SOCKET`."""
 
 from __future__ import annotations
 
@@ -12,42 +8,21 @@ import difflib
 import json
 import socket
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 import uvloop
 
-from cqs.clock import SystemClock
 from cqs.config import Config, Loaded, load
 from cqs.config.settings import settings
+from cqs.config.testing import QUICK_RESET, REQUIRED
 from cqs.errors import ConfigError, CqsError
-from cqs.runtime import logs, open_files
 from cqs.runtime.banner import Banner
-from cqs.runtime.signals import Shutdown
-from cqs.runtime.sockets import open_sockets
-from cqs.runtime.tls import load_certificate
-from cqs.server import serve
-from cqs.service import revisibility
-from cqs.service.engine import Engine
-from cqs.sharding.shard import shard_of
+from cqs.testing.resettable import ResettableServer
 
-_FIXED: dict[str, object] = {"in_memory": True, "data_dir": None, "redis": [], "cassandra": [], "workers": 1}
-"""Other backends would keep their contents through a reset, and have clocks of their own."""
-_DEFAULTS = {"host": "127.0.0.1", "port": 0, "public_url": "", "console": False, "stop_timeout": "250ms"}
-"""These take precedence over a file, which may be written for a deployment. A reset would build the console again,
-and wait up to `stop_timeout` for a connection without a request."""
-
-
-class _ShiftedClock(SystemClock):
-    """The machine's clock, ahead by `shift_ms`."""
-
-    shift_ms = 0
-
-    def now_ms(self) -> int:
-        return super().now_ms() + self.shift_ms
-
-    def monotonic_s(self) -> float:
-        return super().monotonic_s() + self.shift_ms / 1_000
+_FIXED = REQUIRED | {"data_dir": None, "postgres": None}
+_DEFAULTS = QUICK_RESET | {"host": "127.0.0.1", "port": 0, "public_url": ""}
+"""These take precedence over a file, which may be written for a deployment."""
 
 
 class _Parent:
@@ -99,59 +74,28 @@ def _load(keywords: Mapping[str, Any]) -> Loaded[Config]:
 
 
 async def _serve_until_stopped(parent: _Parent, loaded: Loaded[Config]) -> None:
-    config = loaded.config
-    logs.set_up(config.logging.log_level, config.logging.log_format)
-    open_files.raise_limit()
-    sockets = open_sockets(config.listening, is_checked=config.security.auth != "open")
+    server = ResettableServer(loaded)
+    obeying = asyncio.create_task(_obey(parent, server))
     try:
-        while await _serve_until_reset(parent, loaded, sockets):
-            pass
+        await server.serve(lambda banner: parent.answer(_build_environ(banner)))
     finally:
-        for opened in sockets:
-            opened.close()
+        obeying.cancel()
 
 
-async def _serve_until_reset(parent: _Parent, loaded: Loaded[Config], sockets: Sequence[socket.socket]) -> bool:
-    """Runs a new server, and answers the command that asked for it. True if it ended for a reset."""
-    clock, stop = _ShiftedClock(), Shutdown()
-    started: asyncio.Future[tuple[Engine, Banner]] = asyncio.Future()
-
-    async def obey() -> bool:
-        try:
-            engine, banner = await started
-            parent.answer(_build_environ(banner))
-            while True:
-                command, seconds = await parent.read()
-                if command != "advance":
-                    return command == "reset"
-                clock.shift_ms += round(seconds * 1_000)
-                await _catch_up(engine)
+async def _obey(parent: _Parent, server: ResettableServer) -> None:
+    try:
+        while True:
+            command, seconds = await parent.read()
+            if command == "stop":
+                return
+            try:
+                await (server.reset() if command == "reset" else server.advance(seconds))
+            except ValueError as error:
+                parent.answer(str(error), ValueError.__name__)
+            else:
                 parent.answer()
-        finally:
-            stop.requested.set()
-
-    certificate = load_certificate(loaded.config.listening)
-    obeying = asyncio.create_task(obey())
-    with contextlib.ExitStack() as stack:
-        stack.callback(obeying.cancel)
-        copies = [stack.enter_context(one.dup()) for one in sockets]  # a server closes those that it was given
-        await serve(loaded, copies, certificate, clock, stop, lambda *parts: started.set_result(parts))
-        return obeying.done() and obeying.result()
-
-
-async def _catch_up(engine: Engine) -> None:
-    """Does now what timers would do later. Waiting receives sleep by the event loop's clock, so all are woken to read
-    the engine's."""
-    for queue in engine.registry.list_shards():
-        while await revisibility.reveal(engine, shard_of(queue)):
-            pass
-    await engine.coherence.expiry.check()
-    await engine.coherence.expiry.remove_pending()
-    waiters = engine.waiters
-    for uid in waiters.queues():
-        waiters.wake_all(uid)
-    while not waiters.is_idle():  # noqa: ASYNC110 (in memory, a look takes a few turns of the loop)
-        await asyncio.sleep(0)
+    finally:
+        server.stop()
 
 
 def _build_environ(banner: Banner) -> dict[str, str]:

@@ -12,7 +12,7 @@ from cqs.util.interrupt import loading
 _EXAMPLES = """\b
 Examples:
   cqs serve                                    durable, on 127.0.0.1:9324
-  cqs serve --in-memory --port 0               for tests: a free port, nothing stored
+  cqs serve --testing --port 0                 for tests: a free port, nothing stored, reset over HTTP
   cqs serve --data-dir /var/lib/cqs --config /etc/cqs.toml
   cqs serve --queues orders,payments.fifo      with these queues
   cqs serve --config template.yaml             the queues and topics of a CloudFormation template
@@ -42,6 +42,9 @@ def command(**given: object) -> None:
     """
     loaded = load_settings(given)
     with loading():
-        from cqs.server import run
+        if loaded.config.storage.is_testing:
+            from cqs.testing.resettable import run
+        else:
+            from cqs.server import run
 
     sys.exit(run(loaded))

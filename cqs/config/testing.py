@@ -1,0 +1,9 @@
+"""What the setting `testing` means for the other settings."""
+
+from __future__ import annotations
+
+REQUIRED: dict[str, object] = {"in_memory": True, "redis": [], "cassandra": [], "workers": 1}
+"""Other backends would keep their contents through a reset, and have clocks of their own."""
+QUICK_RESET: dict[str, object] = {"console": False, "stop_timeout": "250ms"}
+"""A reset builds the console again, and waits up to `stop_timeout` for a connection without a request."""
+IMPLIED = QUICK_RESET | {"in_memory": True, "purge_wait": False}

@@ -1,0 +1,160 @@
+"""The server of `cqs serve --testing` and of `cqs.testing.Server`, which can be reset and whose clock can be advanced.
+
+A reset stops the server and builds a new one on the same listening sockets, so that no state can survive it, and a
+client that connects meanwhile waits in the backlog.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+
+import uvloop
+
+from cqs.api.http.router import Site
+from cqs.clock import SystemClock
+from cqs.config import Config, Loaded
+from cqs.runtime.banner import Banner, announce
+from cqs.runtime.signals import Shutdown
+from cqs.runtime.sockets import is_local, open_sockets
+from cqs.server import build_reload, prepare_process, serve
+from cqs.service import revisibility
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
+from cqs.testing.routes import build_routes
+
+ADVANCE_S_MAX = 10 * 365 * 86_400
+"""In total. Far beyond any retention, and well within the time that a message's address can hold."""
+
+
+def run(loaded: Loaded[Config]) -> int:
+    """Like `cqs.server.run`."""
+
+    async def serve_until_signal() -> int:
+        log_format = loaded.config.logging.log_format
+        return await ResettableServer(loaded).serve(lambda banner: announce(banner, log_format, testing=True))
+
+    return uvloop.run(serve_until_signal())
+
+
+class _ShiftedClock(SystemClock):
+    """The machine's clock, ahead by `shift_ms`."""
+
+    shift_ms = 0
+
+    def now_ms(self) -> int:
+        return super().now_ms() + self.shift_ms
+
+    def monotonic_s(self) -> float:
+        return super().monotonic_s() + self.shift_ms / 1_000
+
+
+@dataclass(slots=True)
+class _Instance:
+    """A server from one reset to the next. Implements `cqs.testing.routes.Controls`."""
+
+    stop: Shutdown
+    clock: _ShiftedClock = field(default_factory=_ShiftedClock)
+    engine: Engine | None = None
+    closed: asyncio.Event = field(default_factory=asyncio.Event)
+    """It takes no more requests, on any connection."""
+    is_reset: bool = False
+
+    async def reset(self) -> None:
+        """Returning any sooner would let the caller's next request reach the old state:
+
+        client   reset ──────────────────────────────────────► 200 ─ next request ─┐
+        old        └ stop accepting ─ close idle connections ──┘ end               ▼
+        new                                                          start ─ accept
+        """
+        self.is_reset = True
+        self.stop.requested.set()
+        await self.closed.wait()
+
+    async def advance(self, seconds: float) -> int:
+        assert self.engine is not None
+        if not 0 <= seconds <= ADVANCE_S_MAX - self.clock.shift_ms / 1_000:
+            raise ValueError(f"can't advance by {seconds!r}: the clock moves only forward, ten years at most")
+        self.clock.shift_ms += round(seconds * 1_000)
+        await _catch_up(self.engine)
+        return self.clock.now_ms()
+
+
+class ResettableServer:
+    """Takes over the process's logging and signals. Belongs to the event loop in which it is created."""
+
+    def __init__(self, loaded: Loaded[Config]) -> None:
+        """Raises ConfigError."""
+        assert loaded.config.storage.is_in_memory
+        self._loaded = loaded
+        self._certificate = prepare_process(loaded)
+        self._stop = Shutdown(build_reload(loaded.config, self._certificate))
+        self._instance = _Instance(self._stop)
+        self._started = asyncio.Event()
+        self._is_stopped = False
+
+    async def serve(self, on_start: Callable[[Banner], None]) -> int:
+        """Serves until `stop` or a signal; returns the exit code. Calls `on_start` once. Raises like `run`."""
+        config, stop, is_first = self._loaded.config, self._stop, True
+
+        def on_serving(engine: Engine, banner: Banner) -> None:
+            self._started.set()
+            if is_first:
+                on_start(banner)
+
+        with contextlib.ExitStack() as listening:
+            opened = open_sockets(config.listening, is_checked=config.security.auth != "open")
+            sockets = [listening.enter_context(one) for one in opened]
+            while True:
+                with contextlib.ExitStack() as stack:
+                    copies = [stack.enter_context(one.dup()) for one in sockets]  # a server closes those it was given
+                    clock = self._instance.clock
+                    code = await serve(
+                        self._loaded, copies, self._certificate, clock, stop, on_serving, extend_site=self._add_routes
+                    )
+                if code or stop.is_signalled or self._is_stopped:
+                    return code
+                self._instance, is_first = _Instance(stop), False
+                stop.requested.clear()
+
+    async def reset(self) -> None:
+        """Returns when the new server accepts requests."""
+        await (await self._wait_for_instance()).reset()
+        await self._wait_for_instance()
+
+    async def advance(self, seconds: float) -> int:
+        """As `Controls.advance`."""
+        return await (await self._wait_for_instance()).advance(seconds)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._stop.requested.set()
+
+    async def _wait_for_instance(self) -> _Instance:
+        while self._instance.is_reset or self._instance.engine is None:
+            self._started.clear()
+            await self._started.wait()
+        return self._instance
+
+    def _add_routes(self, site: Site) -> Site:
+        instance, listening = self._instance, self._loaded.config.listening
+        instance.engine = site.dispatcher.engine
+        routes = build_routes(instance, is_allowed=listening.is_open_to_network or is_local(listening))
+        return replace(site, mounts={**site.mounts, **routes}, on_stop=instance.closed.set)
+
+
+async def _catch_up(engine: Engine) -> None:
+    """Does now what timers would do later. Waiting receives sleep by the event loop's clock, so all are woken to read
+    the engine's."""
+    for queue in engine.registry.list_shards():
+        while await revisibility.reveal(engine, shard_of(queue)):
+            pass
+    await engine.coherence.expiry.check()
+    await engine.coherence.expiry.remove_pending()
+    waiters = engine.waiters
+    for uid in waiters.queues():
+        waiters.wake_all(uid)
+    while not waiters.is_idle():  # noqa: ASYNC110 (in memory, a look takes a few turns of the loop)
+        await asyncio.sleep(0)
