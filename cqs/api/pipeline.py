@@ -221,7 +221,11 @@ class Pipeline:
         wish = messages.parse_receive(group.calls[0].given, queue, group.caller, self._create_permit(group))
         if not receive.is_joinable(self._engine, queue, wish, len(group.calls)):
             raise _NotJoinable
-        self._start(self._receive(group, queue, wish, started_ns), [group])
+        for call in group.calls:
+            if not call.request.client.is_client_there():
+                _dispatch_each(_split_off(group, call))
+        if group.calls:
+            self._start(self._receive(group, queue, wish, started_ns), [group])
 
     def _begin_sends(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
         """Adds them to `joined`, or starts them. A request is too small to break the rule for the size of a batch."""

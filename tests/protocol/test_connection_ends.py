@@ -41,7 +41,7 @@ RECEIVE = wire(json_request("ReceiveMessage", json.dumps({"QueueUrl": STANDARD})
 LARGE = "." * 1_000_000
 BUFFER = 16_384
 KEY = b"key"
-ALWAYS = ("uvloop", "fast", True), ("uvloop", "standby", True)
+ALWAYS = ("uvloop", "fast", True), ("uvloop", "standby", True), ("uvloop", "pipeline", False)
 
 
 class Scene:
@@ -61,7 +61,8 @@ class Scene:
         self.is_pipelined, self.reject = False, self.world.dispatcher.reject
         fingerprint = hashlib.sha256(self.tls.client.get_ca_certs(True)[0]).digest() if self.tls else b""
         host = Host(KEY, lambda: fingerprint, lambda: True)
-        site = Site(self, lambda: self.why_not_ready, is_shedding=lambda: self.is_shedding)
+        dispatcher = self.world.dispatcher if self.lane == "pipeline" else self
+        site = Site(dispatcher, lambda: self.why_not_ready, is_shedding=lambda: self.is_shedding)
         await self.listen(HttpServer(site, host=host, is_fast=self.lane != "aiohttp"))
         if self.lane.startswith("standby"):
             await self.listen(HttpServer(Site(await self.build_standby()), is_fast=self.lane == "standby"))
@@ -167,11 +168,14 @@ async def read_all(client, pause_s=0.0):
     return await asyncio.to_thread(read)
 
 
-async def read_status(client):
+async def read_response(client):
     with http.client.HTTPResponse(client) as response:
         await asyncio.to_thread(response.begin)
-        await asyncio.to_thread(response.read)
-        return response.status
+        return response.status, await asyncio.to_thread(response.read)
+
+
+async def read_status(client):
+    return (await read_response(client))[0]
 
 
 def read_body(answer):
@@ -339,6 +343,41 @@ async def test_messages_that_go_back_after_a_half_close_are_not_also_sent(scene)
 
     await scene.until_given_back()
     assert b"hello" not in await read_all(client)
+
+
+@on_lanes("pipeline", "fast", "aiohttp", "standby", "standby-aiohttp")
+async def test_receivers_that_closed_during_a_stall_take_nothing(scene):
+    """The server stalls while this coroutine does not yield."""
+
+    def build(action, **members):
+        return json_request(action, json.dumps(members).encode())
+
+    dispatch = scene.world.dispatcher.dispatch
+    pool = await dispatch(build("CreateQueue", QueueName="pool", tags={"cqs:pool": "true"}))
+    for url in (STANDARD, json.loads(pool.body)["QueueUrl"]):
+        for action in ("ReceiveMessage", "PopMessages"):
+            for body in "abc":
+                await dispatch(build("SendMessage", QueueUrl=url, MessageBody=body))
+            *leaving, staying = [await scene.connect(b"") for _ in range(4)]
+            await scene.settle()
+
+            for client in leaving:
+                client.sendall(wire(build(action, QueueUrl=url)))
+                shut_down(client)
+            staying.sendall(wire(build("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=10, AttributeNames=["All"])))
+
+            messages = json.loads((await read_response(staying))[1]).get("Messages", [])
+            assert [one["Attributes"]["ApproximateReceiveCount"] for one in messages] == ["1"] * 3
+            for client in leaving:
+                assert b"Messages" not in await read_all(client)
+
+
+@on_lanes("fast", "aiohttp")
+async def test_messages_go_back_if_their_client_closed_during_a_stall_after_the_take(scene):
+    await scene.world.bench.send(scene.world.standard, "hello")
+    scene.before_answer = functools.partial(shut_down, await scene.connect(RECEIVE))
+
+    await scene.until_given_back()
 
 
 @everywhere

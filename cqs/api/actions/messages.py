@@ -88,6 +88,8 @@ async def receive_message(
         return context.client.is_client_there()
 
     wish = parse_receive(request, queue, context.caller, context.permit, is_pop)
+    if not context.client.is_client_there():
+        return ReceiveMessageResult(messages=[])
     if HELD in context.head:  # The client's timeout has been running.
         wait_ms = queue.settings.receive_wait_ms if wish.wait_ms is None else wish.wait_ms
         wish = msgspec.structs.replace(wish, wait_ms=max(0, wait_ms - read_held_ms(context.head)))

@@ -16,8 +16,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import select
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Protocol, cast
 
 from aiohttp import web
@@ -39,6 +41,7 @@ LINE_ENDS = b"\r\n"
 """Before a request they are ignored (RFC 9112, 2.2)."""
 PIPELINED_BYTES_MAX = 524_288
 """Reading pauses while more than this waits behind the request being served."""
+_HANG_UP = getattr(select, "POLLRDHUP", select.POLLHUP)
 _UNREADABLE = Request(b"GET", b"/", [])
 _log = logging.getLogger("cqs.http")
 
@@ -57,6 +60,7 @@ class Connection(asyncio.Protocol):
     """One client's connection."""
 
     _transport: asyncio.Transport
+    _has_hung_up: Callable[[], object]
 
     def __init__(self, routes: Routes, connections: Connections, limits: HttpLimits, budget: MemoryBudget) -> None:
         self._routes = routes
@@ -84,6 +88,7 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._has_hung_up = watch_hang_up(transport)
         peer = transport.get_extra_info("peername")
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
@@ -129,7 +134,7 @@ class Connection(asyncio.Protocol):
             self._resume()
 
     def is_client_there(self) -> bool:
-        return not self._is_half_closed and self._is_open()
+        return not self._is_half_closed and self._is_open() and not self._has_hung_up()
 
     def _is_open(self) -> bool:
         return not self._is_lost and not self._transport.is_closing()
@@ -307,6 +312,22 @@ class Connection(asyncio.Protocol):
         self._head = None
         self._received.clear()
         self._pipelined.release()
+
+
+def watch_hang_up(transport: asyncio.BaseTransport) -> Callable[[], object]:
+    """Returns a function that asks the kernel whether the peer has closed. Call that only while the transport is open.
+    The event loop tells too late:
+
+        client                  server                                  without asking
+        ──────                  ──────                                  ──────────────
+        sends a receive         is stalled
+        gives up, and closes    reads the receive                       hides messages; the write succeeds
+                                reads the end, an iteration later
+    """
+    poller, connection = select.poll(), transport.get_extra_info("socket")
+    if connection is not None and not transport.is_closing():
+        poller.register(connection.fileno(), _HANG_UP)
+    return partial(poller.poll, 0)
 
 
 def close_if_written(transport: asyncio.Transport) -> None:

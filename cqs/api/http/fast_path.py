@@ -19,7 +19,15 @@ from contextlib import aclosing, suppress
 from typing import cast
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.connection import FULL, IS_FORWARDED, LINE_ENDS, Connection, close_if_written, report_undelivered
+from cqs.api.http.connection import (
+    FULL,
+    IS_FORWARDED,
+    LINE_ENDS,
+    Connection,
+    close_if_written,
+    report_undelivered,
+    watch_hang_up,
+)
 from cqs.api.http.connections import Connections
 from cqs.api.http.head_parser import HEAD_END, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
@@ -101,6 +109,7 @@ class FastConnection(asyncio.Protocol):
         "_drained",
         "_fast_path",
         "_gone",
+        "_has_hung_up",
         "_has_served",
         "_head",
         "_is_busy",
@@ -128,6 +137,7 @@ class FastConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self.run: Run | None = None
         self._gone: Callable[[], None] | None = None
+        self._has_hung_up: Callable[[], object] = bool
         self._reservation: Reservation | None = None
         self._pipelined: Reservation | None = None
         self._permit: Permit | None = None
@@ -145,6 +155,7 @@ class FastConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._has_hung_up = watch_hang_up(transport)
         peer = transport.get_extra_info("peername")
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
@@ -202,7 +213,9 @@ class FastConnection(asyncio.Protocol):
         self._permit = permit
 
     def is_client_there(self) -> bool:
-        return self._transport is not None and not self._transport.is_closing() and not self._is_half_closed
+        return not (
+            self._transport is None or self._transport.is_closing() or self._is_half_closed or self._has_hung_up()
+        )
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         self._gone = call
@@ -326,7 +339,7 @@ class FastConnection(asyncio.Protocol):
 
     async def _write_slices(self, reply: Reply, slices: AsyncIterator[bytes]) -> None:
         """Returns when the transport has the last slice, or the client is gone."""
-        if self._is_half_closed and reply.undelivered is not None:
+        if reply.undelivered is not None and not self.is_client_there():
             self.abort()
         head = self._fast_path.writer.serialize(reply, self._loop.time(), reply.length)
         async for part in slices:
@@ -347,7 +360,7 @@ class FastConnection(asyncio.Protocol):
         if transport is not None and not is_written:
             if self._fast_path.is_last(reply):
                 self._is_last, reply = True, announce_close(reply)
-            if self._is_half_closed and reply.undelivered is not None:
+            if reply.undelivered is not None and not self.is_client_there():
                 self.abort()
             else:
                 transport.write(self._fast_path.writer.serialize(reply, self.since_s))
