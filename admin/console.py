@@ -131,7 +131,7 @@ def make_console(
         engine=engine,
         accounts=accounts,
         about=about,
-        sessions=Sessions(secret, engine.clock, engine.sealer.master, has_older_peer),
+        sessions=Sessions(secret, engine.clock, engine.key_ring.master, has_older_peer),
         throttle=Throttle(engine.clock),
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),

@@ -140,14 +140,14 @@ class Declarations(msgspec.Struct, frozen=True):
 
 
 class SealingKeys(msgspec.Struct, frozen=True):
-    """The keys of the server's own secrets (`cqs.auth.sealer`)."""
+    """The keys of the server's own secrets (`cqs.auth.key_ring`)."""
 
     wrapped: tuple[bytes, ...] = ()
     """Each is encrypted with a master key."""
 
 
 class DataKey(msgspec.Struct, frozen=True, kw_only=True):
-    """Encrypts messages (`cqs.auth.data_keys`). `sealed` is the key, encrypted with the master key."""
+    """Encrypts messages (`cqs.auth.key_ring`). `sealed` is the key, encrypted with the master key."""
 
     key_id: str
     sealed: bytes

@@ -27,6 +27,7 @@ from cqs.api.access_check import read_engine
 from cqs.api.admission import Admission
 from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.auth.key_ring import KeyRing
 from cqs.changes.copier import ChangeCopier
 from cqs.changes.log import FOLDER, Actor, Via
 from cqs.clock import Clock, SystemClock
@@ -57,7 +58,8 @@ from cqs.runtime import (
 )
 from cqs.runtime.banner import Banner, announce
 from cqs.runtime.gateway import HAND_OVER_S, Gateway
-from cqs.runtime.identities import AuthServices, load_identities
+from cqs.runtime.identities import AuthServices, build_configured_cipher, load_identities
+from cqs.runtime.key_watch import KeyWatch
 from cqs.runtime.readiness import Readiness
 from cqs.runtime.sealing import open_sealing
 from cqs.runtime.signals import Shutdown
@@ -251,6 +253,7 @@ class _Server:
     reloader: declared_users.Reloader
     admission: Admission
     secrets: SecretsCheck
+    keys: KeyWatch
     runs: RunRecorder
 
     def loops(self) -> list[Coroutine[object, object, None]]:
@@ -260,7 +263,9 @@ class _Server:
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
-        own += [keep_running(SystemClock(), loop) for loop in (self.secrets.run, *self.backend.list_loops())]
+        own += [
+            keep_running(SystemClock(), loop) for loop in (self.secrets.run, self.keys.run, *self.backend.list_loops())
+        ]
         own.append(keep_running(self.engine.clock, self.runs.run, self.engine.background.failures))
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
@@ -350,7 +355,8 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     config, gateway, certificate = process.loaded.config, pair.gateway, process.certificate
 
     def find_trouble() -> str:
-        parts = gateway.peers, pair.changes, certificate, process.uploader
+        keys = KeyWatch(process.loaded, KeyRing(master=build_configured_cipher(config)))
+        parts = gateway.peers, pair.changes, certificate, process.uploader, keys
         return " ".join(part.trouble for part in parts if part is not None and part.trouble)
 
     banner = mounts.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
@@ -415,7 +421,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         sealing = await open_sealing(config, backend, auth.accounts)
         lately = mounts.build_console_listeners(config, clock)
         engine = await wiring.engine_of(
-            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.sealer, sealing
+            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.key_ring, sealing
         )
         runs = RunRecorder(store, engine.cluster, journal, backends.describe_node(config)[0])
         await runs.begin()
@@ -446,6 +452,9 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""
         secrets = SecretsCheck(engine, is_shared=backend.is_shared)
         readiness.sources["sealed secrets"] = lambda: secrets.trouble
+        keys = KeyWatch(loaded, auth.accounts.key_ring)
+        auth.accounts.key_ring.find_master_problem = partial(keys.find_file_problem, must_be_first=True)
+        readiness.sources["keys"] = lambda: keys.trouble
         readiness.sources["users file"] = lambda: reloader.trouble
         readiness.sources["access keys"] = lambda: auth.credentials.trouble if config.security.auth != Mode.OPEN else ""
         if pair is not None:
@@ -474,6 +483,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             reloader,
             admission,
             secrets,
+            keys,
             runs,
         )
         async with _take_commands(config, backend, engine, auth):

@@ -87,9 +87,9 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     _authorize_queues(context, topic, "Subscribe", new)
     names = filter(None, map(name_of_arn, new.queue_arns)) if form.is_on("is_allowing") else ()
     allowing = [context.queue_named(name, "SetQueueAttributes") for name in names]
-    await engine.sealer.refresh()
-    existing = subscriptions.find_same(engine.sealer, topic, new)
-    if existing and not (existing.is_cancelled or allowing or passwords.get(engine.sealer, existing) is None):
+    await engine.key_ring.refresh()
+    existing = subscriptions.find_same(engine.key_ring, topic, new)
+    if existing and not (existing.is_cancelled or allowing or passwords.get(engine.key_ring, existing) is None):
         raise BadInput(f"This {_name_kind(new)} is subscribed already.")
     stored = await subscriptions.subscribe(engine, topic, new)
     for queue in allowing:

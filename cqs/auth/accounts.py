@@ -17,11 +17,10 @@ from contextlib import suppress
 import msgspec
 
 from cqs.auth.credentials import Credentials
-from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher, DecryptionFailed
+from cqs.auth.key_ring import KeyRing
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
 from cqs.auth.policy.identity import compose
-from cqs.auth.sealer import rewrap
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
@@ -148,7 +147,7 @@ class Accounts:
         self.home = home
         self._store = store
         self.cipher = cipher
-        self.data_keys = DataKeys(store, cipher)
+        self.key_ring = KeyRing(store, cipher, require)
         self.passwords = passwords
         self.clock = clock
         self._credentials = credentials
@@ -352,12 +351,16 @@ class Accounts:
 
     async def reencrypt(self) -> tuple[int, int, int]:
         """Re-encrypts under the first master key every secret that an older one encrypted, so that the older ones can
-        be removed. Returns how many access keys, sealing keys and data keys those were."""
+        be removed. Returns how many access keys, sealing keys and data keys those were. Changes nothing unless all can
+        be decrypted, since a store that is half done needs both master keys."""
+        await self.key_ring.check_rewrap()
         outdated = [key for key in (await self._store.identities()).keys if not self.cipher.is_current(key.sealed)]
+        for key in outdated:
+            self.cipher.decrypt(key.sealed, key.key_id)
         for key in outdated:
             await self._change_key(key.key_id, self._reencrypted, "resealed")
         await self._reencrypt_declarations()
-        return len(outdated), await rewrap(self._store, self.cipher), await self.data_keys.rewrap()
+        return len(outdated), *await self.key_ring.rewrap()
 
     async def _reencrypt_declarations(self) -> None:
         for _ in range(_TRIES_MAX):

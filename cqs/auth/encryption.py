@@ -7,6 +7,9 @@
 The four bytes identify the master key, so that several can be in use during a rotation: the first configured key
 encrypts, all of them decrypt. Each record has its own random nonce and is bound to its owner: a record copied to
 another access key does not decrypt. No error text or repr here contains a secret.
+
+The nonce of a newly generated key is a digest of that key, and so just as unique. It marks a key that no other master
+key has ever wrapped: whoever encrypts the key again, with any version, draws a random nonce and so removes the mark.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ KEY_BYTES = 32
 _FORMAT = b"\x01"
 _ID_BYTES = 4
 _NONCE_BYTES = 12
+_TAG_BYTES = 16
 _HEAD_BYTES = 1 + _ID_BYTES + _NONCE_BYTES
 
 
@@ -48,12 +52,24 @@ class Cipher:
 
     def encrypt(self, plain: bytes, owner: str) -> bytes:
         """The plaintext, encrypted and bound to `owner`; different every time."""
-        nonce = os.urandom(_NONCE_BYTES)
+        return self._encrypt(plain, owner, os.urandom(_NONCE_BYTES))
+
+    def generate_key(self, size: int, owner: str) -> bytes:
+        """A random key of so many bytes, encrypted and bound to `owner`."""
+        key = os.urandom(size)
+        return self._encrypt(key, owner, _derive_nonce(key))
+
+    def has_generated(self, record: bytes, owner: str) -> bool:
+        """Whether the record is as `generate_key` returned it, with the same first master key."""
+        key = self.try_decrypt(record, owner)
+        return key is not None and self.is_current(record) and _read_nonce(record) == _derive_nonce(key)
+
+    def _encrypt(self, plain: bytes, owner: str, nonce: bytes) -> bytes:
         head = _FORMAT + self._current + nonce
         return head + self._ciphers[self._current].encrypt(nonce, plain, _associated_data(head, owner))
 
     def decrypt(self, record: bytes, owner: str) -> bytes:
-        """The plaintext. Raises CanNotOpen."""
+        """The plaintext. Raises DecryptionFailed."""
         head, aes = record[:_HEAD_BYTES], self._ciphers.get(record[1 : 1 + _ID_BYTES])
         if record[:1] != _FORMAT or aes is None:
             raise DecryptionFailed(
@@ -64,6 +80,22 @@ class Cipher:
         except (InvalidTag, ValueError):
             raise DecryptionFailed(f"The encrypted secret of {owner} is damaged or belongs to another key.") from None
 
+    def try_decrypt(self, record: bytes, owner: str) -> bytes | None:
+        try:
+            return self.decrypt(record, owner)
+        except DecryptionFailed:
+            return None
+
+    def has_key_of(self, record: bytes) -> bool:
+        """Whether it names one of these master keys."""
+        return record[1 : 1 + _ID_BYTES] in self._ciphers
+
+    def is_damaged(self, record: bytes, owner: str) -> bool:
+        """Whether one of these master keys encrypted it and it has changed since, even in the master key's id."""
+        if self.has_key_of(record):
+            return self.try_decrypt(record, owner) is None
+        return any(self.try_decrypt(_FORMAT + key_id + record[1 + _ID_BYTES :], owner) for key_id in self._ciphers)
+
     def derive(self, purpose: bytes) -> list[bytes]:
         """A key for this purpose from each master key, in their order."""
         return [hashlib.blake2b(b"key for " + purpose, key=key, digest_size=KEY_BYTES).digest() for key in self._keys]
@@ -71,6 +103,16 @@ class Cipher:
     def is_current(self, record: bytes) -> bool:
         """Whether it was encrypted with the first master key."""
         return record[1 : 1 + _ID_BYTES] == self._current
+
+
+def list_unique_parts(record: bytes) -> tuple[bytes, bytes]:
+    """Its nonce and its tag. Two records that share one are copies of one encryption."""
+    return _read_nonce(record), record[-_TAG_BYTES:]
+
+
+def parse_master_keys(text: str) -> list[bytes]:
+    """As `parse_master_key`, for one or several with commas between them."""
+    return [parse_master_key(one) for one in text.split(",")]
 
 
 def parse_master_key(text: str) -> bytes:
@@ -84,26 +126,34 @@ def parse_master_key(text: str) -> bytes:
     return key
 
 
-def read_or_make_master_key(path: Path) -> bytes:
-    """Reads the master key from this file, which is created, readable by its owner only, if it does not exist. Raises
-    ConfigError if others may read it or it holds no key."""
+def read_or_make_master_keys(path: Path) -> list[bytes]:
+    """As `read_master_keys`. A file that does not exist is created, readable by its owner only."""
     try:
         if not path.exists():
             make_private_file(path, b64encode(os.urandom(KEY_BYTES)) + b"\n")
     except OSError as error:
         raise ConfigError(f"master_key: {path} can't be written: {error.strerror}") from error
-    return _read_master_key(path)
+    return read_master_keys(path)
 
 
-def _read_master_key(path: Path) -> bytes:
+def read_master_keys(path: Path, *, must_be_private: bool = True) -> list[bytes]:
+    """Raises ConfigError if the file holds no keys, or others may read it."""
     try:
         status = path.stat()
         text = read_text(path)
     except (OSError, UnreadableText) as error:
         raise ConfigError(f"master_key: {path} can't be read: {error}") from error
-    if not is_private(status):
+    if must_be_private and not is_private(status):
         raise ConfigError(f"master_key: others may read or change {path}; run `chmod 600 {path}`")
-    return parse_master_key(text)
+    return parse_master_keys(text)
+
+
+def _read_nonce(record: bytes) -> bytes:
+    return record[1 + _ID_BYTES : _HEAD_BYTES]
+
+
+def _derive_nonce(key: bytes) -> bytes:
+    return hashlib.blake2b(b"nonce of a new key", key=key, digest_size=_NONCE_BYTES).digest()
 
 
 def _key_id(key: bytes) -> bytes:

@@ -25,9 +25,10 @@ import structlog
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.auth.data_keys import DataKeys, UnknownDataKey, read_key_id
-from cqs.auth.encryption import DecryptionFailed
+from cqs.auth.encryption import Cipher, DecryptionFailed
+from cqs.auth.key_ring import KeyRing, UnknownDataKey, read_key_id
 from cqs.cache.interface import CONTENT_BYTES_MAX, Entry, QueueCache, Received, Residency, Taken, TakeRequest
+from cqs.identity import Identities
 from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.metrics.timed import wrapped
 from cqs.queue import Queue
@@ -56,7 +57,7 @@ _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Se
 class Sealing:
     """It always decrypts. `is_on`: it encrypts, too."""
 
-    keys: DataKeys
+    keys: KeyRing
     is_on: bool
 
     def wrap_store(self, store: Store, contract: type, everywhere: GlobalStore | None = None) -> Store:
@@ -77,11 +78,30 @@ class Sealing:
         )
 
 
+def build_message_check(master: Cipher, stored: Identities) -> Callable[[int, Message], bool]:
+    """A function of a storage id and a message in a copy of the store, which says whether that is sound. A message
+    whose data key the master key does not decrypt passes if that key is stored."""
+    keys, key_ids = KeyRing(master=master), {key.key_id for key in stored.data_keys}
+    keys.unwrap(stored)
+
+    def is_sound(storage_id: int, message: Message) -> bool:
+        try:
+            if _is_sealed(message):
+                _unseal(keys, storage_id, message)
+        except UnknownDataKey:
+            return read_key_id(message.attributes[0].value) in key_ids
+        except DecryptionFailed:
+            return False
+        return True
+
+    return is_sound
+
+
 def _override(inner: T, contract: type, outer: object, names: Sequence[str]) -> T:
     return wrapped(inner, contract, lambda name, call: getattr(outer, name) if name in names else call)
 
 
-def _seal(keys: DataKeys, storage_id: int, message: Message) -> Message:
+def _seal(keys: KeyRing, storage_id: int, message: Message) -> Message:
     plain = _encode(_Secret(message.body, message.attributes, message.trace_header, message.dedup_id))
     sealed = Attribute("", "", keys.encrypt(plain, b"%d %d" % (storage_id, message.address)))
     return replace(message, body=SEALED_BODY, attributes=(sealed,), trace_header=None, dedup_id=None, md5=b"")
@@ -92,8 +112,8 @@ def _is_sealed(message: Message) -> bool:
     return message.body == SEALED_BODY and [one.name for one in message.attributes] == [""]
 
 
-def _unseal(keys: DataKeys, storage_id: int, message: Message) -> Message:
-    """Raises as `DataKeys.decrypt`."""
+def _unseal(keys: KeyRing, storage_id: int, message: Message) -> Message:
+    """Raises as `KeyRing.decrypt`."""
     secret = _decode(keys.decrypt(message.attributes[0].value, b"%d %d" % (storage_id, message.address)))
     return replace(message, **msgspec.structs.asdict(secret))
 
@@ -101,19 +121,25 @@ def _unseal(keys: DataKeys, storage_id: int, message: Message) -> Message:
 @dataclass(frozen=True, slots=True)
 class _SealedStore:
     store: LocalStore
-    keys: DataKeys
+    keys: KeyRing
     everywhere: GlobalStore | None
     read_sealed: Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
+        if not self.keys.can_encrypt:
+            await self.keys.choose_data_key()
         await self.store.append(queue, [_seal(self.keys, queue.storage_id, one) for one in messages])
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        if not self.keys.can_encrypt:
+            await self.keys.choose_data_key()
         await self.store.append_all(
             [(queue, [_seal(self.keys, queue.storage_id, one) for one in messages]) for queue, messages in parts]
         )
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        if not self.keys.can_encrypt:
+            await self.keys.choose_data_key()
         plain = {one.message.address: one.message for one in moves}
         sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message)) for one in moves]
         return [plain[one.address] for one in await self.store.move(source, target, sealed)]
@@ -121,7 +147,7 @@ class _SealedStore:
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         """An id that may be the digest of a body is replaced. That goes on while encryption is off, so that switching
         it does not end the open windows."""
-        if not self.keys.is_empty:
+        if self.keys.has_data_keys:
             wanted = [
                 replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
                 for one in wanted
@@ -159,14 +185,15 @@ class _SealedStore:
 @dataclass(frozen=True, slots=True)
 class _SealedCache:
     cache: QueueCache
-    keys: DataKeys
+    keys: KeyRing
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         sealed = [replace(one, message=self._seal_small(shard, one.message)) for one in entries]
         return await self.cache.put(shard, sealed, epoch, window)
 
     def _seal_small(self, shard: Shard, message: Message | None) -> Message | None:
-        if message is None or message.weight >= CONTENT_BYTES_MAX:
+        """Contents that are left out are read from the store, so they are no reason to add a data key."""
+        if message is None or message.weight >= CONTENT_BYTES_MAX or not self.keys.can_encrypt:
             return None
         return _seal(self.keys, shard.storage_id, message)
 

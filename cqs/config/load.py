@@ -10,7 +10,8 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from cqs.config import stray, testing, values
@@ -40,6 +41,7 @@ class Given(NamedTuple):
 
     value: object
     origin: str
+    file: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +54,8 @@ class Loaded(Generic[S]):
     queues: tuple[DeclaredQueue, ...]
     warnings: tuple[str, ...] = ()
     topics: tuple[DeclaredTopic, ...] = ()
+    files: dict[str, Path] = field(default_factory=dict)
+    """The regular files from which secrets were read, by the setting's name."""
 
 
 def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None) -> Loaded[Config]:
@@ -105,7 +109,8 @@ def load_schema(
         warnings += [
             f"config: file {path}: queue {queue.name}: {text}" for text in describe_unknown_tags(dict(queue.tags))
         ]
-    return Loaded(schema(**built), origins, queues, tuple(warnings), topics)
+    files = {name: one.file for name, one in given.items() if one.file}
+    return Loaded(schema(**built), origins, queues, tuple(warnings), topics, files)
 
 
 def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> None:
@@ -220,14 +225,15 @@ def _given(value: object, origin: str, name: str, is_file: bool) -> Given:
     if not is_file:
         return Given(value, origin)
     try:
-        text = read_text(values.with_home(str(value))).rstrip("\r\n")
+        path = values.with_home(str(value))
+        text = read_text(path).rstrip("\r\n")
     except (OSError, ValueError, UnreadableText) as error:
         raise ConfigError(f"{name}: file {value} ({origin}) can't be read: {error}") from error
     if name == "metrics_token" and not text.strip():
         raise ConfigError(
             f"{name}: file {value} ({origin}) is empty, which would let everybody in; write a token into it"
         )
-    return Given(text, f"{origin}={value}")
+    return Given(text, f"{origin}={value}", path if path.is_file() else None)
 
 
 def _is_table(value: object) -> bool:

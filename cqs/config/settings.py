@@ -388,6 +388,12 @@ class Security:
         "Encrypt the bodies and attributes of new messages in the store, its backups and Redis. If the master key is "
         "lost, the messages are gone. Once it has been on, the store needs that key, and older versions refuse it.",
     )
+    is_allow_plain_messages: bool = setting(
+        False,
+        values.switch(),
+        "Confirms that encrypt_messages is off on purpose, on a store that has had it on. Otherwise the server is "
+        "degraded.",
+    )
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),

@@ -9,6 +9,7 @@ from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.host_checks import check_host
+from cqs.doctor.key_checks import check_keys
 from cqs.doctor.public_url_checks import check_public_url
 from cqs.doctor.queue_checks import check_encryption, check_queues
 from cqs.doctor.start_checks import check_start
@@ -43,6 +44,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         findings.append(await asyncio.to_thread(check_public_url, url, is_running=is_running))
     if stored is not None:
         findings += check_queues(stored.queues)
+        findings += check_keys(loaded, stored.identities)
         findings += check_encryption(loaded, stored.queues)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
         with suppress(ConfigError):  # `check_start` has reported it.

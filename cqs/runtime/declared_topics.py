@@ -89,16 +89,16 @@ async def _declare_webhook(engine: Engine, topic: Topic, url: str, attributes: M
     """The operator's word confirms it, also if a client has subscribed it. A new password replaces the old one, or the
     receiver would get each message twice."""
     drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), url, attributes, url.partition(":")[0])
-    new = await passwords.seal(engine.sealer, replace(drafted, is_pending=False, is_authenticated=True))
+    new = await passwords.seal(engine.key_ring, replace(drafted, is_pending=False, is_authenticated=True))
     alike = (one for one in topic.subscriptions if (one.owner, one.endpoint) == (new.owner, new.endpoint))
-    existing = subscriptions.find_same(engine.sealer, topic, new) or next(alike, None)
+    existing = subscriptions.find_same(engine.key_ring, topic, new) or next(alike, None)
     subscription_id = (existing or await subscriptions.subscribe(engine, topic, new)).id
 
     def change(current: Topic) -> Topic:
         found = current.find_subscription(subscription_id)
         if found is None:
             raise NotFound("Subscription")
-        if passwords.get(engine.sealer, found) != drafted.password:
+        if passwords.get(engine.key_ring, found) != drafted.password:
             found = passwords.copy(new, found)
         confirmed = replace(found, is_pending=False, is_cancelled=False, is_authenticated=True)
         return current.with_subscription(rules.change_subscription(current, confirmed, attributes))

@@ -18,11 +18,10 @@ import structlog
 
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
-from cqs.auth.data_keys import are_readable
-from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
+from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_keys, read_or_make_master_keys
+from cqs.auth.key_ring import NOT_DECRYPTED, KeyRing, is_locked, list_data_keys, list_locked, list_sealing_keys
 from cqs.auth.passwords import Passwords
-from cqs.auth.sealer import NOT_DECRYPTED, Sealer, is_locked
-from cqs.clock import Clock, SystemClock
+from cqs.clock import Clock
 from cqs.config import Config
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import ConfigError
@@ -42,7 +41,8 @@ class AuthServices:
 
     accounts: Accounts
     credentials: Credentials
-    sealer: Sealer = field(default_factory=Sealer)
+    key_ring: KeyRing = field(default_factory=KeyRing)
+    """For the server's own secrets; without a master key if others could not read what it seals."""
 
 
 async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
@@ -59,8 +59,8 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     if problem:
         _log.warning("access_keys_undecryptable", reason=problem)
     is_common = bool(config.security.master_key) or not backend.is_shared  # Or each server has made up its own.
-    master = services.accounts.cipher if backend.is_durable and is_common else None
-    return replace(services, sealer=Sealer(identities, master, backend.require))
+    may_seal = backend.is_durable and is_common
+    return replace(services, key_ring=services.accounts.key_ring if may_seal else KeyRing(identities))
 
 
 def build_configured_cipher(config: Config) -> Cipher | None:
@@ -68,18 +68,32 @@ def build_configured_cipher(config: Config) -> Cipher | None:
     return Cipher(_master_keys(config)) if config.security.master_key else None
 
 
+def find_master_keys(config: Config) -> list[bytes]:
+    """Empty if they are missing or unusable. Creates none."""
+    with suppress(ConfigError):
+        if config.security.master_key or os.path.exists(_master_key_file(config)):
+            return _master_keys(config)
+    return []
+
+
+def find_cipher(config: Config) -> Cipher:
+    """Of `find_master_keys`; without any, one that decrypts nothing stored."""
+    return Cipher(find_master_keys(config) or [os.urandom(KEY_BYTES)])
+
+
 def find_sealing_problem(config: Config, identities: Identities) -> str:
     """Why a server can't read its own secrets, "" = it can. Creates no master key."""
-    is_locked_out = is_locked(identities.sealing_keys, copy_accounts(config, identities, SystemClock()).cipher)
-    return f"{NOT_DECRYPTED}; those webhooks will wait until they are subscribed again" if is_locked_out else ""
+    if not list_locked(list_sealing_keys(identities), find_cipher(config)):
+        return ""
+    return f"{NOT_DECRYPTED}, or not all of them; those webhooks will wait until they are subscribed again"
 
 
 def is_decrypted(config: Config, identities: Identities) -> bool:
     """Whether the master key of these settings decrypts the data keys, the usable access keys and a sealing key, as far
     as there are any. Creates no master key."""
-    cipher = copy_accounts(config, identities, SystemClock()).cipher
-    is_lacking = find_undecryptable(identities, cipher) or is_locked(identities.sealing_keys, cipher)
-    return are_readable(identities, cipher) and not is_lacking
+    cipher = find_cipher(config)
+    is_lacking = find_undecryptable(identities, cipher) or is_locked(identities, cipher)
+    return not (is_lacking or list_locked(list_data_keys(identities), cipher))
 
 
 def check_master_key(config: Config, stored: Identities) -> str:
@@ -106,8 +120,11 @@ def find_data_key_problem(config: Config, stored: Identities) -> str:
         return ""
     if not is_given and not os.path.exists(path := _master_key_file(config)):
         return f"master_key: {path} is missing, and the store's messages are encrypted with it; put it back"
-    if are_readable(stored, Cipher(_master_keys(config))):
+    master = Cipher(_master_keys(config))
+    if not (locked := list_locked(list_data_keys(stored), master)):
         return ""
+    if damaged := [key.owner for key in locked if master.is_damaged(*key)]:
+        return f"the stored {damaged[0]} is damaged, so its messages can't be decrypted; restore an earlier backup"
     return "master_key: it does not decrypt the store's messages; add the master key that encrypted them, after a comma"
 
 
@@ -136,6 +153,8 @@ async def check_new_secret(backend: Backend, accounts: Accounts) -> None:
     if samples and not any(map(accounts.cipher.is_current, samples.values())):
         raise ConfigError(f"master_key: it is not that of the running server {min(samples)}, {to_do}")
     stored = await accounts.identities()
+    if stored.data_keys and not samples and not any(accounts.cipher.has_key_of(key.sealed) for key in stored.data_keys):
+        raise ConfigError(f"master_key: it does not decrypt the store's messages, {to_do}")
     if (
         (wrong := find_undecryptable(stored, accounts.cipher))
         and len(wrong) == len(usable_keys(stored))
@@ -176,10 +195,7 @@ def build_empty_credentials(clock: Clock) -> Credentials:
 
 def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
     """Accounts on a copy in memory, to try changes on. Creates no master key, and does without one that is unusable."""
-    keys = [os.urandom(KEY_BYTES)]
-    with suppress(ConfigError):
-        if config.security.master_key or os.path.exists(_master_key_file(config)):
-            keys = _master_keys(config)
+    keys = find_master_keys(config) or [os.urandom(KEY_BYTES)]
     return _build_services(config, MemoryBackend(config, clock), MemoryIdentities(stored), clock, keys).accounts
 
 
@@ -193,7 +209,14 @@ async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]
         )
     backend = build_backend(config, clock)
     async with backend.borrow_identities() as identities:
-        yield _build_services(config, backend, identities, clock).accounts
+        keys = []
+        if _lacks_own_file(config, backend) and (await identities.identities()).data_keys:
+            keys = [os.urandom(KEY_BYTES)]  # A new file would be taken for the one that encrypted the messages.
+        yield _build_services(config, backend, identities, clock, keys).accounts
+
+
+def _lacks_own_file(config: Config, backend: Backend) -> bool:
+    return not (config.security.master_key or backend.is_shared or os.path.exists(_master_key_file(config)))
 
 
 def _build_services(
@@ -207,7 +230,7 @@ def _build_services(
 
 def _master_keys(config: Config) -> list[bytes]:
     if config.security.master_key:
-        return [parse_master_key(text) for text in config.security.master_key.split(",")]
+        return parse_master_keys(config.security.master_key)
     backend = find_backend(config)
     if not backend.is_durable:
         return [os.urandom(KEY_BYTES)]
@@ -218,7 +241,7 @@ def _master_keys(config: Config) -> list[bytes]:
                 "`openssl rand -base64 32`"
             )
         files.make(resolve_data_dir(config.storage), 0o700)
-    return [read_or_make_master_key(_master_key_file(config))]
+    return read_or_make_master_keys(_master_key_file(config))
 
 
 def _master_key_file(config: Config) -> Path:

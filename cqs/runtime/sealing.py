@@ -17,19 +17,19 @@ _log = structlog.get_logger("cqs.server")
 async def open_sealing(config: Config, backend: Backend, accounts: Accounts) -> Sealing | None:
     """None if this server can't meet an encrypted message. In a cluster it always can, since another node may begin to
     encrypt. Call it after `check_data_keys`. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
-    keys, is_on = accounts.data_keys, config.security.is_encrypt_messages
+    keys, is_on = accounts.key_ring, config.security.is_encrypt_messages
     await keys.load()
     if is_on:
-        if keys.is_empty:
+        if not keys.has_data_keys:
             await require_encryption(backend)
-        if keys.is_empty and backend.is_durable:
+        if not keys.has_data_keys and backend.is_durable:
             _log.warning(
                 "encryption_switched_on",
                 reason="Messages are encrypted from now on. If the master key is lost, they are gone, in backups too, "
                 "and no server starts on this store. Keep a copy of the key in another place.",
             )
         await keys.begin_encrypting(accounts.clock.now_ms())
-    return None if keys.is_empty and backend.is_local else Sealing(keys, is_on)
+    return None if not keys.has_data_keys and backend.is_local else Sealing(keys, is_on)
 
 
 async def require_encryption(backend: Backend) -> None:

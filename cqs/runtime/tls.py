@@ -29,6 +29,8 @@ from cqs.errors import ConfigError
 from cqs.runtime.mounted_files import POLL_S, MountedFiles
 
 _DAY_S = 86_400
+_SKEW_S = 300
+"""How far the clock of a certificate's issuer may be ahead."""
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)-----END")
 _log = structlog.get_logger("cqs.server")
 
@@ -48,19 +50,19 @@ class Certificate:
         self.trouble = ""
         """Why the last reload failed, as a sentence; "" = it did not."""
 
-    def reload(self, *, may_be_expired: bool = True) -> None:
+    def reload(self) -> None:
         """Uses the files' current content for new connections. Raises ConfigError, and changes nothing then."""
         try:
-            self._load(may_be_expired=may_be_expired)
+            self._load(must_be_valid=True)
             self.trouble = ""
         except ConfigError as error:
             self.trouble = f"The certificate was not reloaded, so the old one is in use: {error}"
             raise
 
-    def try_reload(self, *, may_be_expired: bool = True) -> None:
+    def try_reload(self) -> None:
         """As `reload`, but logs the outcome and raises nothing."""
         try:
-            self.reload(may_be_expired=may_be_expired)
+            self.reload()
         except ConfigError as error:
             _log.error("certificate_not_reloaded", reason=str(error))
         else:
@@ -69,7 +71,7 @@ class Certificate:
     def reload_if_renewed(self) -> None:
         """Takes up what a mounted Secret has got since the last call, unless that is unusable or has expired."""
         if self._mounted.poll():
-            self.try_reload(may_be_expired=False)
+            self.try_reload()
 
     async def follow_renewals(self) -> None:
         """Runs for ever if the files are those of a mounted Secret, and otherwise returns."""
@@ -77,11 +79,13 @@ class Certificate:
             self.reload_if_renewed()
             await asyncio.sleep(POLL_S)
 
-    def _load(self, *, may_be_expired: bool = True) -> None:
+    def _load(self, *, must_be_valid: bool = False) -> None:
         context, first = self._read(), _read_first(self._cert)
-        expires_s = _read_expiry_s(first)
-        if expires_s < time.time() and not may_be_expired:
+        begins_s, expires_s = _read_validity_s(first)
+        if must_be_valid and expires_s < time.time():
             raise ConfigError(f"tls_cert: the certificate in {self._cert} has expired")
+        if must_be_valid and begins_s > time.time() + _SKEW_S:
+            raise ConfigError(f"tls_cert: the certificate in {self._cert} is not valid yet")
         self._present = context
         self.fingerprint = hashlib.sha256(first).digest() if first else b""
         """SHA-256 of the certificate that new connections get."""
@@ -109,16 +113,17 @@ def _read_first(chain: Path) -> bytes:
     return base64.b64decode(found[0]) if found else b""
 
 
-def _read_expiry_s(der: bytes) -> float:
-    """NaN for a certificate that only OpenSSL's more lenient parser reads."""
+def _read_validity_s(der: bytes) -> tuple[float, float]:
+    """Its beginning and its end; NaN for a certificate that only OpenSSL's more lenient parser reads."""
     from cryptography import x509
 
     try:
         parsed = x509.load_der_x509_certificate(der)
     except (ValueError, x509.InvalidVersion):
-        return math.nan
+        return math.nan, math.nan
     end = getattr(parsed, "not_valid_after_utc", None) or parsed.not_valid_after  # The first since version 42.
-    return end.replace(tzinfo=UTC).timestamp()
+    begin = getattr(parsed, "not_valid_before_utc", None) or parsed.not_valid_before
+    return begin.replace(tzinfo=UTC).timestamp(), end.replace(tzinfo=UTC).timestamp()
 
 
 def load_certificate(listening: Listening) -> Certificate | None:

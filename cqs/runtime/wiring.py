@@ -25,7 +25,7 @@ from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.changes.log import FOLDER, ChangeLog
@@ -229,7 +229,7 @@ async def engine_of(
     tracing: Tracing | None = None,
     fellows: WorkerRpc | None = None,
     accounts: Accounts | None = None,
-    sealer: Sealer | None = None,
+    key_ring: KeyRing | None = None,
     sealing: Sealing | None = None,
 ) -> Engine:
     """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
@@ -268,7 +268,7 @@ async def engine_of(
         workers=fellows or SingleWorker(),
         change_log=ChangeLog(folder, clock, table=backend.find_changes()),
         accounts=accounts,
-        sealer=sealer or Sealer(),
+        key_ring=key_ring or KeyRing(),
         tuning=tuning,
         on_batch=journal.tell_batch if journal else None,
     )

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from cqs import limits
 from cqs.auth.accounts import Accounts
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import LocalWakeups, Wakeups
@@ -92,7 +92,7 @@ class Engine:
     change_log: ChangeLog = field(default_factory=ChangeLog)
     accounts: Accounts | None = None
     """None = users and keys can't be managed through the API."""
-    sealer: Sealer = field(default_factory=Sealer)
+    key_ring: KeyRing = field(default_factory=KeyRing)
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""
@@ -136,4 +136,4 @@ class Engine:
         object.__setattr__(self, "meter", LoadMeter(self.clock))
         topics = TopicRegistry(self.store, self.rng, is_standalone=self.cluster.is_standalone)
         object.__setattr__(self, "topics", topics)
-        object.__setattr__(self, "signing_keys", SigningKeys(self.store, self.sealer))
+        object.__setattr__(self, "signing_keys", SigningKeys(self.store, self.key_ring))

@@ -70,4 +70,4 @@ class GlobalStore(Protocol):
         """As the store's."""
 
     async def list_data_key_ids(self) -> set[str]:
-        """Of the keys that encrypt messages (`cqs.auth.data_keys`)."""
+        """Of the keys that encrypt messages (`cqs.auth.key_ring`)."""

@@ -292,17 +292,25 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     """What was wrong with the file that it was copied from. More may be missing or changed then than `damaged` says."""
     is_unsealed: bool = False
     """The file that was restored has no checksum of the whole."""
+    damaged_identities: int = 0
+    """The records of users and keys that can't be read."""
+    replaced: Identities | None = None
+    """Those of the backup that this one replaces."""
+
+
+MessageCheck = Callable[[Identities], Callable[[int, Message], bool]]
+"""Given the keys of a copy, returns what tells whether a message with this storage id can be decrypted."""
 
 
 class Backups(Protocol):
     """Copies of a whole store, each in one file. Calls block, and raise CqsError or OSError. `check` is called before
     anything is replaced, and raises to prevent that."""
 
-    def write(self, file: Path, check: Callable[[BackupContents], None]) -> BackupContents:
+    def write(self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck) -> BackupContents:
         """Replaces the file, atomically, by a verified copy of one moment. A server may be using the store."""
 
     def restore(
-        self, file: Path, check: Callable[[BackupContents], None], *, may_replace: bool
+        self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck, *, may_replace: bool
     ) -> tuple[BackupContents, Path | None]:
         """Verifies the file and makes it the store, atomically. Also returns where the data is that it replaced.
         Refuses a store that is in use, and unless `may_replace` one that exists."""

@@ -4,10 +4,12 @@ import pytest
 
 from tests.compat.encrypted_sample import MARK, MASTER_KEY, SAMPLES, check_marked, send, write_marked
 from tests.compat.postgres_sample import create_settings
-from tests.compat.server import ROOT, Server, copy_sample, export
+from tests.compat.sealed_sample import HOST, check_sealed, write_sealed
+from tests.compat.server import ROOT, Server, copy_sample, export, wait_until
 from tests.compat.test_raised_version import run
 from tests.needs import needs
 from tests.postgres_server import run_postgres
+from tests.receiver import Receiver
 
 pytestmark = pytest.mark.extended
 ON = {"encrypt_messages": True}
@@ -47,3 +49,26 @@ def test_it_is_refused_beside_a_running_release(release, tmp_path):
         assert "encrypt_messages: Encrypted messages need a newer version of CQS on these nodes: old." in told
         with Server(tmp_path, settings | {"node_name": "old"}, release):  # The refusal has changed nothing.
             pass
+
+
+@needs("pg_ctlcluster")
+def test_a_standby_of_0_5_0_takes_over_with_the_keys_that_were_added_beside_it(tmp_path, tmp_path_factory):
+    release, new_key = export("e94bc4af", tmp_path_factory.mktemp("release")), "B" * 42 + "A="
+    with run_postgres() as host, Receiver(host=HOST) as receiver:
+        settings = create_settings(host) | ON | {"auth": "open", "webhook_hosts": HOST}
+        old = Server(tmp_path / "old", settings | {"master_key": f"{MASTER_KEY},{new_key}"}, release)
+        with old:
+            old.call("CreateQueue", QueueName="early")
+            send(old, "early", MARK)
+        try:
+            with Server(tmp_path / "new", settings | {"master_key": f"{new_key},{MASTER_KEY}"}) as new:
+                old.start("/health")
+                assert new.receive("early")[0]["Body"] == MARK
+                write_marked(new)
+                expected = write_sealed(new, receiver)
+            old.wait()
+            wait_until(lambda: old.call("ListQueues"))
+            check_marked(old)
+            check_sealed(old, receiver, expected)
+        finally:
+            old.kill()

@@ -16,7 +16,7 @@ from cryptography.x509.oid import NameOID
 _DAY = datetime.timedelta(days=1)
 
 
-def make_certificate(folder: Path, days: int = 1) -> int:
+def make_certificate(folder: Path, days: int = 1, begins_in_days: int = -1) -> int:
     """Writes new `cert.pem` and `key.pem` files. Returns the certificate's serial number."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "a test of CQS")])
@@ -24,7 +24,7 @@ def make_certificate(folder: Path, days: int = 1) -> int:
     names = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
     certificate = (
         x509.CertificateBuilder(
-            name, name, key.public_key(), x509.random_serial_number(), now - _DAY, now + days * _DAY
+            name, name, key.public_key(), x509.random_serial_number(), now + begins_in_days * _DAY, now + days * _DAY
         )
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)

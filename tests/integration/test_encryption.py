@@ -109,6 +109,21 @@ def test_a_wrong_or_missing_key_stops_start_and_restore_and_a_new_one_rewrites_n
 
 
 @EXTENDED
+def test_a_running_server_reports_its_key_file_and_reseals_only_for_the_key_in_it(tmp_path):
+    file = tmp_path / "data/master.key"
+    with Server(tmp_path, ON) as server:
+        old_key = file.read_text()
+        file.unlink()
+        wait_until(lambda: "master key's file is unusable" in server.request("GET", "/ready").text)
+        file.touch(0o600)
+        file.write_text(f"{OTHER_KEY},{old_key}")
+        assert "Restart it first" in refuse(tmp_path, {}, "key", "reseal")
+        wait_until(lambda: "degraded" not in server.request("GET", "/ready").text)
+    with Server(tmp_path, {}) as server:
+        assert "plain text" in server.request("GET", "/ready").text
+
+
+@EXTENDED
 @needs("pg_ctlcluster")
 def test_a_pair(tmp_path):
     def read_tables():

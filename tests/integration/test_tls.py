@@ -122,6 +122,18 @@ def test_a_certificate_that_vanishes_while_it_is_read_is_refused(
         certificate.reload()
 
 
+@pytest.mark.parametrize(("begins", "ends", "reason"), [(-2, -1, "has expired"), (1, 2, "is not valid yet")])
+def test_a_certificate_that_is_not_valid_now_replaces_none(tmp_path: Path, begins: int, ends: int, reason: str) -> None:
+    make_certificate(tmp_path)
+    certificate = Certificate(tmp_path / "cert.pem", tmp_path / "key.pem")
+    good = certificate.fingerprint
+    make_certificate(tmp_path, ends, begins)
+
+    certificate.try_reload()
+
+    assert certificate.fingerprint == good and reason in certificate.trouble
+
+
 def test_a_certificate_changed_during_startup_is_presented(tmp_path: Path) -> None:
     make_certificate(tmp_path)
     dead = subprocess.Popen(["true"])

@@ -97,9 +97,8 @@ _KEY_MATERIAL = {
     "cqs.store.postgres",
     "cqs.api.forwarding.handshake",
     "cqs.auth.encryption",
-    "cqs.auth.sealer",
     "cqs.auth.accounts",
-    "cqs.auth.data_keys",
+    "cqs.auth.key_ring",
     "admin.security.session",
 }
 """Make keys and tokens, which must come from the system's generator and from no seeded one."""

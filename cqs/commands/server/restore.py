@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import click
 
 from cqs.clock import SystemClock
+from cqs.coherence.sealing import build_message_check
 from cqs.commands.options import load_settings
 from cqs.commands.server.backup import check_damage, describe
 from cqs.config.data_dir import MASTER_KEY_FILE
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_backend
-from cqs.runtime.identities import find_data_key_problem, find_key_problem, find_sealing_problem
+from cqs.runtime.identities import find_cipher, find_data_key_problem, find_key_problem, find_sealing_problem
 from cqs.store.interface import BackupContents
 
 
@@ -31,9 +33,10 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
     since the backup are lost, and those deleted since then return, as do users and keys that were revoked since then.
     """
     config = load_settings(given).config
+    master = find_cipher(config)
 
     def check(contents: BackupContents) -> None:
-        check_damage(contents, is_allowed=allow_damaged)
+        check_damage(contents, master, is_allowed=allow_damaged)
         if problem := find_data_key_problem(config, contents.identities):
             raise CqsError(f"{problem}. Nothing was restored: no server could start without that key.")
         if problem := find_key_problem(config, contents.identities):
@@ -42,7 +45,9 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
             click.echo(f"cqs: {problem}", err=True)
 
     backend = build_backend(config, SystemClock())
-    contents, kept = backend.open_backups().restore(file, check, may_replace=replace)
+    contents, kept = backend.open_backups().restore(
+        file, check, partial(build_message_check, master), may_replace=replace
+    )
     click.echo(f"restored {describe(contents)} to {backend.location}")
     if problem := find_sealing_problem(config, contents.identities):
         click.echo(f"cqs: {problem}", err=True)

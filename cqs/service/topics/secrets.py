@@ -46,22 +46,22 @@ class SecretsCheck:
         if await engine.cluster.find_nodes_without(SEALED_SECRETS):
             self._older_seen_s, engine.signing_keys.may_seal_first = engine.clock.monotonic_s(), False
             return False
-        await engine.sealer.refresh()
+        await engine.key_ring.refresh()
         engine.signing_keys.may_seal_first = engine.clock.monotonic_s() - self._older_seen_s >= self._grace_s
-        if not (engine.sealer.is_in_use or engine.signing_keys.may_seal_first):
+        if not (engine.key_ring.has_sealing_keys or engine.signing_keys.may_seal_first):
             return False
         with suppress(UnsupportedOperation):
             topics = await engine.store.list_topics()
         is_done = True
         for topic in topics:
             for one in topic.subscriptions:
-                if one.password and engine.sealer.master:
-                    sealed = await passwords.seal(engine.sealer, one)
+                if one.password and engine.key_ring.master:
+                    sealed = await passwords.seal(engine.key_ring, one)
                     if sealed.password:
                         return False
                     stored = await engine.topics.edit(topic.key, partial(_swap, one, sealed))
                     is_done &= stored is None or stored.find_subscription(one.id) == sealed
-                elif one.sealed_password and await passwords.read(engine.sealer, one) is None:
+                elif one.sealed_password and await passwords.read(engine.key_ring, one) is None:
                     locked.append(topic.build_arn(one))
         self.trouble = (
             f"The copies for webhook {min(locked)} ({len(locked)} in all) wait. {passwords.LOCKED}" if locked else ""

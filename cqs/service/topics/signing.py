@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 
 import structlog
 
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.errors import StoreUnavailable
 from cqs.store.interface import TopicCatalog
 from cqs.topic import Topic
@@ -85,8 +85,8 @@ class SigningKey:
 class SigningKeys:
     """Loads the key once. Methods raise StoreUnavailable, OutcomeUnknown. Belongs to one event loop."""
 
-    def __init__(self, store: TopicCatalog, sealer: Sealer) -> None:
-        self._store, self._sealer = store, sealer
+    def __init__(self, store: TopicCatalog, key_ring: KeyRing) -> None:
+        self._store, self._key_ring = store, key_ring
         self._key: SigningKey | None = None
         self._lock = asyncio.Lock()
         self.may_seal_first = True
@@ -143,7 +143,7 @@ class SigningKeys:
 
     async def seal_stored(self) -> bool:
         """Seals the stored keys that are in the clear. Returns whether that is done, or there is no master key."""
-        stored = await self._store.keep_signing_key("") if self._sealer.master else ""
+        stored = await self._store.keep_signing_key("") if self._key_ring.master else ""
         sealed = "".join([await self._seal(entry[0]) for entry in _ENTRY.finditer(stored)])
         is_stored = sealed in (stored, "") or await self._store.replace_signing_key(stored, sealed)
         return is_stored and "PRIVATE KEY" not in sealed
@@ -153,7 +153,7 @@ class SigningKeys:
         for entry in _ENTRY.finditer(stored):
             private, certificate = entry["private"], entry["certificate"]
             if private.startswith(_SEALED):
-                private = await self._sealer.unseal(b64decode(private.removeprefix(_SEALED)), _OWNER) or ""
+                private = await self._key_ring.unseal(b64decode(private.removeprefix(_SEALED)), _OWNER) or ""
             if private:
                 self._key = await asyncio.to_thread(SigningKey, private + certificate)
                 return True
@@ -164,8 +164,12 @@ class SigningKeys:
         private, mark, rest = entry.partition(_CERTIFICATE)
         if private.startswith(_SEALED):
             return entry
-        await self._sealer.refresh()
-        sealed = await self._sealer.seal(private, _OWNER) if self.may_seal_first or self._sealer.is_in_use else b""
+        await self._key_ring.refresh()
+        sealed = (
+            await self._key_ring.seal(private, _OWNER)
+            if self.may_seal_first or self._key_ring.has_sealing_keys
+            else b""
+        )
         return f"{_SEALED}{b64encode(sealed).decode()}\n{mark}{rest}" if sealed else entry
 
 

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.errors import InvalidParameter, NotFound, SubscriptionLimitExceeded
 from cqs.features import WEBHOOKS
 from cqs.identity import Caller
@@ -63,15 +63,15 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
     node is alive that knows only queues."""
     if not new.is_queue:
         await engine.cluster.require(WEBHOOKS)
-        new = await passwords.seal(engine.sealer, new)
+        new = await passwords.seal(engine.key_ring, new)
 
     def change(current: Topic) -> Topic:
-        existing = find_same(engine.sealer, current, new)
+        existing = find_same(engine.key_ring, current, new)
         if existing is None:
             if len(current.subscriptions) >= rules.get_subscriptions_max(current):
                 raise SubscriptionLimitExceeded(rules.get_subscriptions_max(current))
             return current.with_subscription(new)
-        if passwords.get(engine.sealer, existing) is None:
+        if passwords.get(engine.key_ring, existing) is None:
             existing = passwords.copy(new, existing)
             current = current.with_subscription(existing)
         if existing.is_cancelled:
@@ -83,7 +83,7 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
         return current
 
     changed = await topics.edit(engine, topic, change)
-    return changed.find_subscription(new.id) or find_same(engine.sealer, changed, new) or new
+    return changed.find_subscription(new.id) or find_same(engine.key_ring, changed, new) or new
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
@@ -104,15 +104,15 @@ async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> Non
     backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
 
 
-def find_same(sealer: Sealer, topic: Topic, wanted: Subscription) -> Subscription | None:
+def find_same(key_ring: KeyRing, topic: Topic, wanted: Subscription) -> Subscription | None:
     """The subscription of that endpoint. Each account has its own for a URL or an address. One whose password
     can't be decrypted matches any password, which is how that is given anew."""
     if wanted.is_queue:
         return find_by_queue(topic, wanted.endpoint)
     key = wanted.owner, wanted.protocol, wanted.endpoint
     alike = (one for one in topic.subscriptions if (one.owner, one.protocol, one.endpoint) == key)
-    by_password = {passwords.get(sealer, one): one for one in alike}
-    return by_password.get(passwords.get(sealer, wanted)) or by_password.get(None)
+    by_password = {passwords.get(key_ring, one): one for one in alike}
+    return by_password.get(passwords.get(key_ring, wanted)) or by_password.get(None)
 
 
 def find_by_queue(topic: Topic, queue_arn: str) -> Subscription | None:

@@ -1,32 +1,32 @@
 """The passwords of webhooks, which a stored subscription has sealed if it can. They are bound to its account and URL,
-so a record that is copied to another URL sends no password there. Coroutines raise as those of `Sealer`."""
+so a record that is copied to another URL sends no password there. Coroutines raise as those of `KeyRing`."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.topic import Subscription
 
 LOCKED = "The master key does not decrypt its password. Add the one that encrypted it, or subscribe the URL again."
 
 
-async def seal(sealer: Sealer, webhook: Subscription) -> Subscription:
+async def seal(key_ring: KeyRing, webhook: Subscription) -> Subscription:
     """As it is to be stored."""
-    sealed = await sealer.seal(webhook.password, _name_owner(webhook)) if webhook.password else b""
+    sealed = await key_ring.seal(webhook.password, _name_owner(webhook)) if webhook.password else b""
     return replace(webhook, password="", sealed_password=sealed) if sealed else webhook
 
 
-async def read(sealer: Sealer, webhook: Subscription) -> str | None:
+async def read(key_ring: KeyRing, webhook: Subscription) -> str | None:
     """ "" if it has none; None if the master key does not decrypt it."""
     sealed = webhook.sealed_password
-    return await sealer.unseal(sealed, _name_owner(webhook)) if sealed else webhook.password
+    return await key_ring.unseal(sealed, _name_owner(webhook)) if sealed else webhook.password
 
 
-def get(sealer: Sealer, webhook: Subscription) -> str | None:
-    """As `read`, after `Sealer.refresh`, which sealing a password includes."""
+def get(key_ring: KeyRing, webhook: Subscription) -> str | None:
+    """As `read`, after `KeyRing.refresh`, which sealing a password includes."""
     sealed = webhook.sealed_password
-    return sealer.open(sealed, _name_owner(webhook)) if sealed else webhook.password
+    return key_ring.open(sealed, _name_owner(webhook)) if sealed else webhook.password
 
 
 def copy(source: Subscription, target: Subscription) -> Subscription:

@@ -248,7 +248,7 @@ class Sender:
         subscription = compiled.topic.find_subscription(subscription_id) if compiled else None
         if not (compiled and subscription):
             return None
-        return _Target(compiled, subscription, await passwords.read(self._engine.sealer, subscription))
+        return _Target(compiled, subscription, await passwords.read(self._engine.key_ring, subscription))
 
     def _is_too_old(self, message: Message) -> bool:
         return self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000

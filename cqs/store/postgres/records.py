@@ -7,7 +7,7 @@ move task           account/name    handle            JSON
 topic               account/name    subscription      JSON (`cqs.store.topic_rows`)
 topic version       account/name                      a number
 checkpoint          its name                          text
-sealing keys                        "server"          JSON (`cqs.auth.sealer`)
+sealing keys                        "server"          JSON (`cqs.auth.key_ring`)
 account, user, key, declarations    their name        JSON (`cqs.store.identity`)
 identities          version                           a number
 meta                secret, signing key, clock, sequence; change log, which is only locked

@@ -24,12 +24,13 @@ from msgspec.structs import replace
 
 from cqs.clock import Clock
 from cqs.errors import CqsError
+from cqs.identity import Identities
 from cqs.store import rows
-from cqs.store.interface import BackupContents
+from cqs.store.interface import BackupContents, MessageCheck
 from cqs.store.sqlite import schema
 from cqs.store.sqlite.data_dir import FILE_MODE, FOLDER_MODE, LOCK_NAME, DataDirectory, list_files, wal_fault
 from cqs.store.sqlite.errors import is_interrupt
-from cqs.store.sqlite.identity import read_identities
+from cqs.store.sqlite.identity import count_unreadable, read_identities
 from cqs.store.sqlite.probe import count_contents, find_problem
 from cqs.store.sqlite.salvage import salvage
 from cqs.store.sqlite.seal import add_seal, check_seal
@@ -54,7 +55,7 @@ class SqliteBackups:
         except OSError:
             return 0
 
-    def write(self, file: Path, check: Callable[[BackupContents], None]) -> BackupContents:
+    def write(self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck) -> BackupContents:
         if fault := wal_fault(self._file):
             raise CqsError("{}: {}.".format(*fault))
         if not self._file.exists():
@@ -63,7 +64,7 @@ class SqliteBackups:
         with _reading(self._file) as source:
             self._check_replaceable(file, schema.read_secret(source))
         with replacing(file) as partial:
-            contents = _copy(self._file, Path(partial.name))
+            contents = replace(_copy(self._file, Path(partial.name), messages), replaced=_read_replaced(file))
             if contents.fault and file.exists() and file.stat().st_size:
                 raise CqsError(
                     f"{contents.fault}. What is left does not replace {file}, which may have more: choose another "
@@ -75,7 +76,7 @@ class SqliteBackups:
         return contents
 
     def restore(
-        self, file: Path, check: Callable[[BackupContents], None], *, may_replace: bool
+        self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck, *, may_replace: bool
     ) -> tuple[BackupContents, Path | None]:
         if self._is_own(file.resolve(strict=True)):
             raise CqsError(f"{file} is the server's own file, and no backup.")
@@ -89,7 +90,7 @@ class SqliteBackups:
                 raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
             is_intact = check_seal(file)
             with replacing(self._file) as partial:
-                contents = replace(_copy(file, Path(partial.name)), is_unsealed=is_intact is None)
+                contents = replace(_copy(file, Path(partial.name), messages), is_unsealed=is_intact is None)
                 if is_intact is False:
                     contents = replace(contents, fault=f"{file} is damaged: its checksum is wrong")
                 check(contents)
@@ -164,7 +165,14 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
         raise CqsError(f"{file} can't be {purpose}: {error}.") from error
 
 
-def _copy(source: Path, empty: Path) -> BackupContents:
+def _read_replaced(file: Path) -> Identities | None:
+    """None if there is no backup, or it is too damaged to say."""
+    with suppress(CqsError), _reading(file) as db:
+        return read_identities(db)
+    return None
+
+
+def _copy(source: Path, empty: Path, messages: MessageCheck) -> BackupContents:
     """Verifies the copy. It has no SQLite locks: on NFS they would collide with the lock of `replacing`."""
     target = f"{empty.as_uri()}?nolock=1"
     with ExitStack() as opened, _reading(source, f"copied to {empty}") as db:
@@ -181,7 +189,7 @@ def _copy(source: Path, empty: Path) -> BackupContents:
                 db.execute("VACUUM INTO ?", (target,))
         finally:
             Path(f"{empty}-journal").unlink(missing_ok=True)
-    return replace(_verify(empty), fault=damage and f"{source} is damaged: {damage}")
+    return replace(_verify(empty, messages), fault=damage and f"{source} is damaged: {damage}")
 
 
 def _find_damage(db: sqlite3.Connection) -> str:
@@ -194,10 +202,17 @@ def _find_damage(db: sqlite3.Connection) -> str:
         return str(error)
 
 
-def _verify(file: Path) -> BackupContents:
+def _verify(file: Path, check: MessageCheck) -> BackupContents:
     """Reads every page, every message with its checksum, and the definitions of queues and users."""
     with _reading(file) as db:
         if problem := find_problem(db, check="integrity_check"):
             raise CqsError(f"{file} is damaged: {problem}.")
-        queues, messages, damaged = count_contents(db)
-        return BackupContents(queues=queues, messages=messages, damaged=damaged, identities=read_identities(db))
+        identities = read_identities(db)
+        queues, messages, damaged = count_contents(db, check(identities))
+        return BackupContents(
+            queues=queues,
+            messages=messages,
+            damaged=damaged,
+            identities=identities,
+            damaged_identities=count_unreadable(db, identities),
+        )

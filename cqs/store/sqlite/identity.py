@@ -131,6 +131,16 @@ def read_identities(db: sqlite3.Connection) -> Identities:
     return _identities(db) if has_table else Identities(version=0)
 
 
+def count_unreadable(db: sqlite3.Connection, found: Identities) -> int:
+    """The accounts, users and keys that `read_identities` left out when it found these."""
+    if not found.version:
+        return 0
+    kinds = "'account', 'user', 'key', 'data key', 'sealing keys'"
+    (rows,) = db.execute(f"SELECT count(*) FROM identities WHERE kind IN ({kinds})").fetchone()
+    read = found.accounts, found.users, found.keys, found.data_keys
+    return int(rows) - sum(map(len, read)) - bool(found.sealing_keys.wrapped)
+
+
 def _version(db: sqlite3.Connection) -> int:
     row = db.execute("SELECT value FROM meta WHERE name = ?", (_VERSION,)).fetchone()
     return 0 if row is None else int(row[0])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Literal
 from cqs.errors import StoreUnavailable
 from cqs.features import FILE_VERSIONS
 from cqs.identity import Identities
+from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store import rows
 from cqs.store.sqlite import catalog, topics
@@ -71,7 +73,9 @@ def _connect(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
 
 
-def count_contents(connection: sqlite3.Connection) -> tuple[int, int, int]:
+def count_contents(
+    connection: sqlite3.Connection, is_sound: Callable[[int, Message], bool] = lambda *_: True
+) -> tuple[int, int, int]:
     """The queues, their messages, and those of either that can't be read. Raises sqlite3.Error."""
     connection.text_factory = rows.decode_text
     connection.execute("BEGIN")
@@ -79,7 +83,7 @@ def count_contents(connection: sqlite3.Connection) -> tuple[int, int, int]:
         queues, living = len(catalog.queues(connection)), catalog.read_storage_ids(connection)
         messages, damaged = 0, len(catalog.list_names(connection)) - queues
         for row in connection.execute(f"SELECT {rows.COLUMNS} FROM messages"):
-            if rows.decode(row) is None:
+            if (message := rows.decode(row)) is None or not is_sound(row[1], message):
                 damaged += 1
             elif row[1] in living:
                 messages += 1

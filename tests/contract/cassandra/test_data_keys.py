@@ -2,8 +2,8 @@
 
 import pytest
 
-from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher
+from cqs.auth.key_ring import KeyRing
 from cqs.store.cassandra.global_store import CassandraGlobalStore
 from cqs.store.cassandra.identity import CassandraIdentities
 from tests.contract.cassandra.home import OnCassandra
@@ -17,7 +17,7 @@ class TestDataKeys(OnCassandra):
         everywhere = CassandraGlobalStore(store, clock)
         before = await everywhere.list_data_key_ids()
         for master_key in (b"o" * 32, b"n" * 32):
-            keys = DataKeys(CassandraIdentities(store.session), Cipher([master_key]))
+            keys = KeyRing(CassandraIdentities(store.session), Cipher([master_key]))
             await keys.begin_encrypting(0)
 
         listed = await everywhere.list_data_key_ids()

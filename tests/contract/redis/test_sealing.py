@@ -2,8 +2,8 @@
 
 import pytest
 
-from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher
+from cqs.auth.key_ring import KeyRing
 from cqs.cache.interface import CONTENT_BYTES_MAX, TakeRequest
 from cqs.coherence.sealing import Sealing
 from cqs.message import Message
@@ -19,7 +19,7 @@ pytestmark = needs("redis-server")
 
 @pytest.mark.parametrize("letter", ["a", "é", "😀"])
 async def test_the_limit_counts_bytes_with_those_that_encryption_adds(redis_process, letter):
-    clock, keys = ManualClock(), DataKeys(MemoryIdentities(), Cipher([b"k" * 32]))
+    clock, keys = ManualClock(), KeyRing(MemoryIdentities(), Cipher([b"k" * 32]))
     await keys.begin_encrypting(0)
     async with cache_on(server_at(redis_process), clock=clock) as raw:
         bench, cache = bench_on(raw, clock, Shard(ord(letter))), Sealing(keys, is_on=True).wrap_cache(raw)

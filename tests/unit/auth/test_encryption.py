@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.auth.encryption import Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
+from cqs.auth.encryption import Cipher, DecryptionFailed, parse_master_key, read_or_make_master_keys
 from cqs.errors import ConfigError
 from cqs.util.private_file import make_private_file
 from tests.patching import replace_in
@@ -71,13 +71,13 @@ def test_master_key_is_32_bytes_in_base64() -> None:
 
 def test_master_key_file_is_made_once_for_its_owner_alone(tmp_path: Path) -> None:
     path = tmp_path / "master.key"
-    key = read_or_make_master_key(path)
+    (key,) = read_or_make_master_keys(path)
 
-    assert len(key) == 32 and read_or_make_master_key(path) == key
+    assert len(key) == 32 and read_or_make_master_keys(path) == [key]
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     path.chmod(0o644)
     with pytest.raises(ConfigError, match="chmod 600"):
-        read_or_make_master_key(path)
+        read_or_make_master_keys(path)
 
 
 def test_start_that_ends_while_it_makes_the_master_key_leaves_none(
@@ -87,10 +87,10 @@ def test_start_that_ends_while_it_makes_the_master_key_leaves_none(
     with monkeypatch.context() as patched:
         replace_in(patched, "cqs.util.system", "os.fsync", _full)
         with pytest.raises(ConfigError, match="can't be written: No space left"):
-            read_or_make_master_key(path)
+            read_or_make_master_keys(path)
 
     assert list(tmp_path.iterdir()) == []
-    assert len(read_or_make_master_key(path)) == 32
+    assert len(read_or_make_master_keys(path)[0]) == 32
 
 
 def test_master_key_that_another_process_makes_meanwhile_stays(tmp_path: Path) -> None:
@@ -98,7 +98,7 @@ def test_master_key_that_another_process_makes_meanwhile_stays(tmp_path: Path) -
     make_private_file(path, b64encode(MASTER_KEY))
     make_private_file(path, b64encode(bytes(32)))
 
-    assert read_or_make_master_key(path) == MASTER_KEY
+    assert read_or_make_master_keys(path) == [MASTER_KEY]
     assert list(tmp_path.iterdir()) == [path]
 
 
@@ -108,7 +108,7 @@ def test_folder_that_may_not_be_looked_into_is_told(tmp_path: Path) -> None:
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
 
     with pytest.raises(ConfigError, match="Permission denied"):
-        read_or_make_master_key(Forbidden(tmp_path / "master.key"))
+        read_or_make_master_keys(Forbidden(tmp_path / "master.key"))
 
 
 def _full(_: int) -> None:
@@ -121,6 +121,6 @@ def test_unusable_master_key_file_is_told(tmp_path: Path) -> None:
     path.chmod(0o600)
 
     with pytest.raises(ConfigError, match="32 bytes in base64"):
-        read_or_make_master_key(path)
+        read_or_make_master_keys(path)
     with pytest.raises(ConfigError, match="can't be written"):
-        read_or_make_master_key(tmp_path / "nowhere" / "master.key")
+        read_or_make_master_keys(tmp_path / "nowhere" / "master.key")

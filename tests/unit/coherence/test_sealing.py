@@ -5,8 +5,8 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from cqs.auth.data_keys import DataKeys, UnknownDataKey
 from cqs.auth.encryption import Cipher
+from cqs.auth.key_ring import KeyRing, UnknownDataKey
 from cqs.cache.interface import Entry, TakeRequest
 from cqs.cache.memory.cache import MemoryCache
 from cqs.coherence.sealing import Sealing
@@ -33,7 +33,7 @@ async def open_raw():
 
 
 async def begin(identities, *master_keys):
-    keys = DataKeys(identities, Cipher(master_keys))
+    keys = KeyRing(identities, Cipher(master_keys))
     await keys.begin_encrypting(0)
     return Sealing(keys, is_on=True)
 

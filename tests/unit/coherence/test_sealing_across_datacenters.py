@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cqs.auth.data_keys import DataKeys
 from cqs.auth.encryption import Cipher
+from cqs.auth.key_ring import KeyRing
 from cqs.coherence.sealing import Sealing
 from cqs.config import Config
 from cqs.errors import StoreUnavailable
@@ -46,7 +46,7 @@ async def build_engine(monkeypatch, sealing, written_with, list_data_key_ids=Non
 
 @pytest.mark.parametrize("is_on", [True, False])
 async def test_a_message_that_is_read_in_all_data_centres_can_be_moved(is_on, monkeypatch):
-    keys = DataKeys(MemoryIdentities(), MASTER)
+    keys = KeyRing(MemoryIdentities(), MASTER)
     engine = await build_engine(monkeypatch, Sealing(keys, is_on), keys)
 
     (found,) = await engine.cluster.global_store.read(ORPHAN, [1])
@@ -68,8 +68,8 @@ async def test_a_message_that_arrives_before_its_key_is_never_set_aside(is_globa
         await here.save_all(await here.identities_version(), keys)
         return {key.key_id for key in keys}
 
-    sealing = Sealing(DataKeys(here, MASTER), is_on=False)
-    engine = await build_engine(monkeypatch, sealing, DataKeys(there, MASTER), list_and_repair)
+    sealing = Sealing(KeyRing(here, MASTER), is_on=False)
+    engine = await build_engine(monkeypatch, sealing, KeyRing(there, MASTER), list_and_repair)
     store = engine.cluster.global_store if is_global else engine.store
     with pytest.raises(StoreUnavailable, match="dc2"):
         await store.read(ORPHAN, [1])
@@ -81,7 +81,7 @@ async def test_a_message_that_arrives_before_its_key_is_never_set_aside(is_globa
 
 async def test_a_new_key_that_has_arrived_needs_no_other_data_centre(monkeypatch):
     here = MemoryIdentities()
-    engine = await build_engine(monkeypatch, Sealing(DataKeys(here, MASTER), is_on=False), DataKeys(here, MASTER))
+    engine = await build_engine(monkeypatch, Sealing(KeyRing(here, MASTER), is_on=False), KeyRing(here, MASTER))
 
     assert [one.body for one in await engine.store.read(ORPHAN, [1])] == ["secret"]
 
@@ -90,7 +90,7 @@ async def test_a_message_whose_key_no_data_centre_has_is_damaged(monkeypatch):
     async def list_others():
         return {"00" * 8}
 
-    known, gone = (DataKeys(MemoryIdentities(), MASTER) for _ in range(2))
+    known, gone = (KeyRing(MemoryIdentities(), MASTER) for _ in range(2))
     engine = await build_engine(monkeypatch, Sealing(known, is_on=False), gone, list_others)
 
     assert await engine.store.read(ORPHAN, [1]) == []

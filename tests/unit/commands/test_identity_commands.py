@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.cli import cli
 from cqs.client import Client
 from cqs.clock import SystemClock
@@ -237,9 +237,9 @@ def test_reseal_reports_each_kind_of_key_and_a_backup_then_names_no_retired_mast
             if kind == "access key":
                 await accounts.add_key("alice")
             elif kind == "data key":
-                await accounts.data_keys.begin_encrypting(0)
+                await accounts.key_ring.begin_encrypting(0)
             else:
-                await Sealer(accounts._store, accounts.cipher).seal("password", "webhook")
+                await KeyRing(accounts._store, accounts.cipher).seal("password", "webhook")
 
     told("user", "add", "alice")
     asyncio.run(add_key())

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.auth.encryption import read_or_make_master_key
+from cqs.auth.encryption import read_or_make_master_keys
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.doctor.examine import examine
@@ -127,7 +127,7 @@ async def test_declared_user_that_is_stored_in_another_account_is_an_error(tmp_p
 
 
 async def test_master_key_that_a_server_refuses_is_an_error_even_without_access_keys(tmp_path: Path) -> None:
-    read_or_make_master_key(tmp_path / "master.key")
+    read_or_make_master_keys(tmp_path / "master.key")
     (tmp_path / "master.key").chmod(0o644)
 
     (found,) = await errors_of({"data_dir": str(tmp_path)})
@@ -156,7 +156,7 @@ async def test_a_folder_that_is_a_link_to_nothing_is_an_error(tmp_path: Path, se
 
 @pytest.mark.parametrize("name", ["", "lock", FILE_NAME, "master.key"])
 async def test_files_of_another_user_are_an_error(tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    read_or_make_master_key(tmp_path / "master.key")
+    read_or_make_master_keys(tmp_path / "master.key")
     (tmp_path / name).touch()
     real = os.access
     replace_in(

@@ -84,7 +84,7 @@ async def get_subscription_attributes(
     (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
     is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
     is_owner = is_owner and is_allowed(caller, "Subscribe", topic.arn)
-    password = await passwords.read(context.engine.sealer, subscription) if is_owner else None
+    password = await passwords.read(context.engine.key_ring, subscription) if is_owner else None
     attributes = {
         "RawMessageDelivery": "false",
         "FilterPolicyScope": "MessageAttributes",

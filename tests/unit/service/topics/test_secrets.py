@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cqs.api.forwarding.handshake import open_key, seal_key
 from cqs.auth.encryption import Cipher
-from cqs.auth.sealer import Sealer
+from cqs.auth.key_ring import KeyRing
 from cqs.identity import Caller
 from cqs.service.topics import subscriptions, topics
 from cqs.service.topics.secrets import GRACE_S, SecretsCheck
@@ -28,8 +28,8 @@ async def bench():
     return await make_bench(tuning=TUNING)
 
 
-def use(bench, sealer):
-    object.__setattr__(bench.engine, "sealer", sealer)
+def use(bench, key_ring):
+    object.__setattr__(bench.engine, "key_ring", key_ring)
 
 
 async def add_webhook(bench, topic, password="sesame"):
@@ -39,19 +39,19 @@ async def add_webhook(bench, topic, password="sesame"):
 
 
 async def test_a_password_tells_subscriptions_apart_and_opens_only_for_its_url(bench):
-    use(bench, sealer := Sealer(master=MASTER))
+    use(bench, key_ring := KeyRing(master=MASTER))
     topic = await create_topic(bench)
 
     first, other, again = [await add_webhook(bench, topic, password) for password in ("sesame", "other", "sesame")]
 
     assert first == again and first.id != other.id
-    assert (first.password, await passwords.read(sealer, first)) == ("", "sesame")
-    assert await passwords.read(sealer, replace(first, endpoint="http://tea:****@b.test/")) is None
+    assert (first.password, await passwords.read(key_ring, first)) == ("", "sesame")
+    assert await passwords.read(key_ring, replace(first, endpoint="http://tea:****@b.test/")) is None
 
 
 async def test_nodes_that_seal_at_once_agree_on_a_key():
     store = MemoryIdentities()
-    a, b = (Sealer(store, MASTER, lambda feature: asyncio.sleep(0)) for _ in range(2))
+    a, b = (KeyRing(store, MASTER, lambda feature: asyncio.sleep(0)) for _ in range(2))
 
     of_a, of_b = await asyncio.gather(a.seal("a", ""), b.seal("b", ""))
 
@@ -62,7 +62,7 @@ async def test_nodes_that_seal_at_once_agree_on_a_key():
 async def test_a_shared_store_gives_an_older_server_time_to_restart(bench):
     topic = await create_topic(bench)
     await add_webhook(bench, topic)
-    check = SecretsCheck(rebuild(bench.engine, sealer=Sealer(master=MASTER)), is_shared=True)
+    check = SecretsCheck(rebuild(bench.engine, key_ring=KeyRing(master=MASTER)), is_shared=True)
 
     for is_sealed in (False, True):
         assert await check.check() == is_sealed
@@ -72,11 +72,11 @@ async def test_a_shared_store_gives_an_older_server_time_to_restart(bench):
 
 @pytest.mark.parametrize("is_created_at_once", [True, False])
 async def test_the_signing_key_locks_out_no_older_server_that_may_be_restarting(bench, is_created_at_once):
-    engine = rebuild(bench.engine, sealer=Sealer(master=MASTER))
+    engine = rebuild(bench.engine, key_ring=KeyRing(master=MASTER))
     check = SecretsCheck(engine, is_shared=True)
     if is_created_at_once:
         await engine.signing_keys.find_or_create()
-    assert not await check.check() and not engine.sealer.is_in_use
+    assert not await check.check() and not engine.key_ring.has_sealing_keys
 
     bench.clock.advance_ms(GRACE_S * 1_000)
     assert await check.check()
@@ -89,10 +89,10 @@ async def test_the_signing_key_locks_out_no_older_server_that_may_be_restarting(
 @pytest.mark.parametrize("is_given_anew", [True, False])
 async def test_copies_wait_for_the_password_and_are_kept_before_they_expire(bench, is_given_anew):
     store, calls, check = MemoryIdentities(), Calls(bench), SecretsCheck(bench.engine, is_shared=False)
-    use(bench, Sealer(store, MASTER))
+    use(bench, KeyRing(store, MASTER))
     topic = await create_topic(bench)
     webhook = await add_webhook(bench, topic)
-    use(bench, Sealer(store, OTHER))
+    use(bench, KeyRing(store, OTHER))
     await publish(bench, await topics.find(bench.engine, topic.key), "tea")
     queue = find_backlog(bench, topic, webhook)
 

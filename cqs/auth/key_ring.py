@@ -1,0 +1,281 @@
+"""The key ring: the keys that a store holds, each wrapped (encrypted) with a master key.
+
+    master key ─┬─► data keys ─────► messages
+                └─► sealing keys ──► the server's own secrets: webhooks' passwords, the key that signs notifications
+
+Both kinds follow the same rules:
+
+- Keys are only added. There may be several even at first, since two data centres can each create one.
+- A key encrypts only if it was generated under the first master key and has never been wrapped again. So no other
+  master key reveals what is written now, with any copy of the store. All keys decrypt.
+- Such a key is added when there is something to encrypt. Until then, a new master key can be taken back.
+
+A secret has the format of `cqs.auth.encryption`, and a message this one:
+
+    ┌──────────┬────────────┬────────┬────────────┐
+    │ format 1 │ data key 8 │ tag 16 │ ciphertext │
+    └──────────┴────────────┴────────┴────────────┘
+
+Its cipher is AES-256-SIV. It has no nonce that could repeat, and the same text at the same place gives the same bytes.
+Cassandra needs that: it merges two writes of one message column by column. At different places, equal texts look
+unrelated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from hashlib import blake2b
+from typing import NamedTuple
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+from msgspec.structs import replace
+
+from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed
+from cqs.errors import IdentityError, StoreUnavailable, UnsupportedOperation
+from cqs.features import SEALED_SECRETS, Feature, require_nothing
+from cqs.identity import DataKey, Identities, SealingKeys
+from cqs.store.identity import IdentityStore, MemoryIdentities, Record
+
+NOT_DECRYPTED = "master_key: it does not decrypt the passwords of webhooks and the key that signs notifications"
+_FORMAT = b"\x01"
+_ID_BYTES, _DATA_KEY_BYTES = 8, 64
+_HEAD_BYTES = 1 + _ID_BYTES
+_DATA_KEY, _SEALING_KEY = "data key ", "sealing key"
+_TRIES_MAX = 10
+_BUSY = "Users or keys are being changed by others. Try again."
+
+
+class UnknownDataKey(StoreUnavailable):
+    """This server lacks the key that a message names. If that key is stored, the message may well be sound."""
+
+
+class Wrapped(NamedTuple):
+    """A stored key, as the arguments of `Cipher.decrypt`."""
+
+    record: bytes
+    owner: str
+
+
+class KeyRing:
+    """The keys that this process has read. Without `master` it has none. Belongs to one event loop. Coroutines raise
+    StoreUnavailable; those that write, OutcomeUnknown too."""
+
+    def __init__(
+        self,
+        store: IdentityStore | None = None,
+        master: Cipher | None = None,
+        require: Callable[[Feature], Awaitable[None]] = require_nothing,
+    ) -> None:
+        self._store, self.master, self._require = store or MemoryIdentities(), master, require
+        self.stored = Identities(version=0)
+        """As last read."""
+        self.can_encrypt = False
+        """A data key is chosen. It stays the same, so that a repeated write has the same bytes."""
+        self.find_master_problem: Callable[[], str] = str
+        """Why the next start would have another first master key; "" = it would not."""
+        self._data_keys: dict[bytes, AESSIV] = {}
+        self._sealing_keys: set[bytes] = set()
+        self._head = self._digest_key = b""
+        self._began_ms = 0
+        self._adding: asyncio.Task[Wrapped] | None = None
+
+    @property
+    def has_data_keys(self) -> bool:
+        return bool(self._data_keys)
+
+    @property
+    def has_sealing_keys(self) -> bool:
+        """Also if the master key decrypts none of them."""
+        return bool(self.stored.sealing_keys.wrapped)
+
+    async def refresh(self) -> None:
+        """One small read, unless the identities have changed."""
+        if await self._store.identities_version() != self.stored.version:
+            await self.load()
+
+    async def load(self) -> set[str]:
+        """Reads the keys. Returns the ids of all stored data keys, also of those that it can't decrypt."""
+        self.unwrap(await self._store.identities())
+        return {key.key_id for key in self.stored.data_keys}
+
+    def unwrap(self, stored: Identities) -> None:
+        """Adds the keys that the master key decrypts."""
+        self.stored = stored
+        self._sealing_keys.update(_unwrap(list_sealing_keys(stored), self.master).values())
+        for key, secret in _unwrap(list_data_keys(stored), self.master).items():
+            self._data_keys[_build_head(key)] = AESSIV(secret)
+            self._digest_key = self._digest_key or blake2b(b"digests", key=secret).digest()
+
+    async def begin_encrypting(self, now_ms: int) -> None:
+        """Chooses a data key if one is fit. Adds only a store's first, which `digest` needs."""
+        self._began_ms = now_ms
+        await self.load()
+        if key := self._find_fit(list_data_keys(self.stored)):
+            self._choose(key)
+        elif not self.has_data_keys:
+            await self.choose_data_key()
+
+    async def choose_data_key(self) -> None:
+        """Adds one if none is fit. Concurrent callers share one attempt, and go on in the order in which they came."""
+        adding = self._adding
+        if adding is None or (adding.done() and (adding.cancelled() or adding.exception())):
+            adding = self._adding = asyncio.create_task(self._find_or_add(list_data_keys, self._generate_data_key))
+        await asyncio.wait((adding,))
+        self._choose(adding.result())
+
+    def encrypt(self, plain: bytes, place: bytes) -> bytes:
+        """A message, if `can_encrypt`. The result decrypts only with the same `place`."""
+        return self._head + self._data_keys[self._head].encrypt(plain, [place])
+
+    def decrypt(self, record: bytes, place: bytes) -> bytes:
+        """Raises UnknownDataKey; DecryptionFailed if it was changed, or belongs to another place."""
+        if (cipher := self._data_keys.get(record[:_HEAD_BYTES])) is None:
+            raise UnknownDataKey(
+                "A message is encrypted with a key that this server can't read. Give it the master_key of the others."
+            )
+        try:
+            return cipher.decrypt(record[_HEAD_BYTES:], [place])
+        except (InvalidTag, ValueError):
+            raise DecryptionFailed("An encrypted message was changed, or belongs to another place.") from None
+
+    def digest(self, text: str) -> str:
+        """A digest that takes the store's oldest data key to compute. Only if `has_data_keys`."""
+        return blake2b(text.encode(), key=self._digest_key, digest_size=32).hexdigest()
+
+    async def seal(self, secret: str, owner: str) -> bytes:
+        """Bound to `owner`. Empty without a master key, and while a server is alive that could not read it. Only the
+        first secret raises the store's version."""
+        if self.master is None:
+            return b""
+        await self.refresh()
+        if not self.has_sealing_keys:
+            try:
+                await self._require(SEALED_SECRETS)
+            except UnsupportedOperation:
+                return b""
+        key = await self._find_or_add(list_sealing_keys, self._generate_sealing_key)
+        return Cipher([self.master.decrypt(*key)]).encrypt(secret.encode(), owner)
+
+    async def unseal(self, record: bytes, owner: str) -> str | None:
+        """None if the master key does not decrypt it."""
+        if (secret := self.open(record, owner)) is not None:
+            return secret
+        await self.refresh()
+        return self.open(record, owner)
+
+    def open(self, record: bytes, owner: str) -> str | None:
+        """As `unseal`, with the keys that have been read."""
+        with suppress(DecryptionFailed):
+            return Cipher(list(self._sealing_keys)).decrypt(record, owner).decode() if self._sealing_keys else None
+        return None
+
+    async def check_rewrap(self) -> None:
+        """Raises IdentityError or DecryptionFailed unless the first master key alone would do after `rewrap`. Some
+        sealing keys may stay locked: a server that had lost its master key has added another."""
+        assert self.master is not None
+        if problem := self.find_master_problem():
+            raise IdentityError(f"Nothing was done. {problem}")
+        await self.load()
+        if is_locked(self.stored, self.master):
+            raise IdentityError(f"{NOT_DECRYPTED}; add the master key that encrypted them, after a comma.")
+        for key in list_data_keys(self.stored):
+            self.master.decrypt(*key)
+
+    async def rewrap(self) -> tuple[int, int]:
+        """Wraps with the first master key, in one step, the keys that another one decrypts. Returns how many sealing
+        keys and data keys those were. Raises as `check_rewrap`."""
+        assert self.master is not None
+        for _ in range(_TRIES_MAX):
+            await self.check_rewrap()
+            stored = self.stored
+            new = {
+                key.record: self.master.encrypt(secret, key.owner)
+                for key, secret in _unwrap(list_data_keys(stored) + list_sealing_keys(stored), self.master).items()
+                if not self.master.is_current(key.record)
+            }
+            records: list[Record] = [
+                replace(one, sealed=new[one.sealed]) for one in stored.data_keys if one.sealed in new
+            ]
+            data_keys = len(records)
+            if sealing_keys := len(new) - data_keys:
+                records.append(SealingKeys(tuple(new.get(one, one) for one in stored.sealing_keys.wrapped)))
+            if not records or await self._store.save_all(stored.version, records):
+                return sealing_keys, data_keys
+        raise StoreUnavailable(_BUSY)
+
+    def _choose(self, key: Wrapped) -> None:
+        self._head, self.can_encrypt = _build_head(key), True
+
+    def _find_fit(self, keys: list[Wrapped]) -> Wrapped | None:
+        """The newest that may encrypt."""
+        return next((key for key in reversed(keys) if self.master and self.master.has_generated(*key)), None)
+
+    async def _find_or_add(
+        self, list_keys: Callable[[Identities], list[Wrapped]], generate: Callable[[Cipher], Record]
+    ) -> Wrapped:
+        """A key is used only after it has been read back from the store."""
+        assert self.master is not None
+        for _ in range(_TRIES_MAX):
+            if key := self._find_fit(list_keys(self.stored)):
+                return key
+            await self._store.save_all(self.stored.version, [generate(self.master)])
+            await self.load()
+        raise StoreUnavailable(_BUSY)
+
+    def _generate_data_key(self, master: Cipher) -> DataKey:
+        key_id = os.urandom(_ID_BYTES).hex()
+        created_ms = max([self._began_ms, *(key.created_ms + 1 for key in self.stored.data_keys)])
+        return DataKey(
+            key_id=key_id, sealed=master.generate_key(_DATA_KEY_BYTES, _DATA_KEY + key_id), created_ms=created_ms
+        )
+
+    def _generate_sealing_key(self, master: Cipher) -> SealingKeys:
+        """It comes first, since 0.5.0 seals with the first that it can decrypt."""
+        return SealingKeys((master.generate_key(KEY_BYTES, _SEALING_KEY), *self.stored.sealing_keys.wrapped))
+
+
+def list_data_keys(stored: Identities) -> list[Wrapped]:
+    """The oldest first."""
+    keys = sorted(stored.data_keys, key=lambda key: (key.created_ms, key.key_id))
+    return [Wrapped(key.sealed, _DATA_KEY + key.key_id) for key in keys]
+
+
+def list_sealing_keys(stored: Identities) -> list[Wrapped]:
+    return [Wrapped(record, _SEALING_KEY) for record in reversed(stored.sealing_keys.wrapped)]
+
+
+def list_all_keys(stored: Identities) -> list[Wrapped]:
+    """Those of the ring, and the secrets of access keys."""
+    return [
+        *list_data_keys(stored),
+        *list_sealing_keys(stored),
+        *(Wrapped(key.sealed, key.key_id) for key in stored.keys),
+    ]
+
+
+def list_locked(keys: list[Wrapped], master: Cipher) -> list[Wrapped]:
+    """Those that the master key does not decrypt."""
+    return [key for key in keys if master.try_decrypt(*key) is None]
+
+
+def is_locked(stored: Identities, master: Cipher) -> bool:
+    """Whether there are sealing keys, and this master key decrypts none."""
+    keys = list_sealing_keys(stored)
+    return bool(keys) and not _unwrap(keys, master)
+
+
+def read_key_id(record: bytes) -> str:
+    """The id of the data key that a ciphertext names; "" if it has no known format."""
+    return record[1:_HEAD_BYTES].hex() if record[:1] == _FORMAT else ""
+
+
+def _unwrap(keys: list[Wrapped], master: Cipher | None) -> dict[Wrapped, bytes]:
+    return {key: secret for key in keys if master and (secret := master.try_decrypt(*key))}
+
+
+def _build_head(key: Wrapped) -> bytes:
+    return _FORMAT + bytes.fromhex(key.owner.removeprefix(_DATA_KEY))

@@ -1,0 +1,79 @@
+"""Watches a running server's keys. It has them in memory, so it would serve until its next start and only then fail."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+
+from cqs.auth.encryption import Cipher, read_master_keys
+from cqs.auth.key_ring import KeyRing, list_all_keys, list_data_keys, list_locked
+from cqs.config import Config, Loaded
+from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
+from cqs.errors import ConfigError, StoreUnavailable
+from cqs.identity import Identities
+from cqs.runtime.backends import find_backend
+
+CHECK_S = 5.0
+PLAIN_TEXT = "the store has been encrypting messages, but encrypt_messages is off, so new ones are stored in plain text"
+IF_PLAIN_TEXT = "set encrypt_messages, or allow_plain_messages if that is intended"
+
+
+def find_key_file(loaded: Loaded[Config]) -> Path | None:
+    """From which the next start reads a master key that matters."""
+    backend = find_backend(loaded.config)
+    if not backend.is_durable:
+        return None
+    if loaded.config.security.master_key:
+        return loaded.files.get("master_key")
+    return None if backend.is_shared else resolve_data_dir(loaded.config.storage) / MASTER_KEY_FILE
+
+
+def has_dropped_encryption(config: Config, stored: Identities) -> bool:
+    security = config.security
+    return bool(stored.data_keys) and not (security.is_encrypt_messages or security.is_allow_plain_messages)
+
+
+class KeyWatch:
+    """Each process runs one."""
+
+    def __init__(self, loaded: Loaded[Config], ring: KeyRing) -> None:
+        self._config, self._file, self._ring = loaded.config, find_key_file(loaded), ring
+        self.trouble = self._find_trouble()
+        """As sentences; "" = none."""
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_S)
+            await self.check()
+
+    async def check(self) -> None:
+        with suppress(StoreUnavailable):  # That is a trouble of its own.
+            await self._ring.refresh()
+        self.trouble = await asyncio.to_thread(self._find_trouble)
+
+    def find_file_problem(self, *, must_be_first: bool = False) -> str:
+        """What the key file lacks of the keys in use, as sentences. `must_be_first`: it must also begin with the key
+        that encrypts now."""
+        running = self._ring.master
+        if self._file is None or running is None:
+            return ""
+        try:
+            saved = Cipher(read_master_keys(self._file, must_be_private=not self._config.security.master_key))
+        except ConfigError as error:
+            return f"The master key's file is unusable. Correct that before the server stops: {error}."
+        sample = running.encrypt(b"", "")
+        if must_be_first and not saved.is_current(sample):
+            return f"The first master key in {self._file} is not the one that the server runs with. Restart it first."
+        in_use = [sample, *(key.record for key in list_all_keys(self._ring.stored))]
+        if any(running.has_key_of(one) and not saved.has_key_of(one) for one in in_use):
+            return f"{self._file} lacks a master key that is in use. Put that back before the server stops."
+        return ""
+
+    def _find_trouble(self) -> str:
+        stored, master, found = self._ring.stored, self._ring.master, [self.find_file_problem()]
+        if master and (locked := list_locked(list_data_keys(stored), master)):
+            found.append(f"The master key does not decrypt {locked[0].owner}, so the next start fails. Run cqs doctor.")
+        if has_dropped_encryption(self._config, stored):
+            found.append(f"{PLAIN_TEXT.capitalize()}: {IF_PLAIN_TEXT}.")
+        return " ".join(filter(None, found))
