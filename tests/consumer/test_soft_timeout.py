@@ -267,3 +267,65 @@ def test_a_withdrawn_soft_timeout_leaves_the_interpreter_traceable():
     """
 
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
+
+
+UNWOUND = """
+import contextlib, os, sys, time
+from cqs.consumer import SoftTimeout
+from cqs.consumer.execution.soft_timeout import SoftLimit
+
+exec('''
+@contextlib.contextmanager
+def library():
+    try:
+        yield
+    finally:
+        raise OSError("no rollback")
+''')
+
+@contextlib.contextmanager
+def own():
+    try:
+        yield
+    finally:
+        raise KeyError
+
+def nested():
+    with library(), library():
+        time.sleep(600)
+
+@library()
+def decorated():
+    while True:
+        pass
+
+def translated():
+    with own():
+        time.sleep(600)
+
+def failed_clean_up():
+    try:
+        time.sleep(600)
+    except SoftTimeout:
+        os.remove("/no/such/file")
+
+def handle(run):
+    try:
+        run()
+    except Exception as error:
+        print(type(error).__name__)
+
+for run in (nested, decorated, translated, failed_clean_up):
+    with SoftLimit(0.2, False):
+        handle(run)
+    assert sys.gettrace() is sys.getprofile() is None
+"""
+
+
+@slow
+def test_only_the_application_can_replace_it_on_its_way_up(tmp_path):
+    (tmp_path / "program.py").write_text(UNWOUND)
+
+    caught = subprocess.check_output([sys.executable, tmp_path / "program.py"], text=True, timeout=60)
+
+    assert caught.split() == ["SoftTimeout", "SoftTimeout", "KeyError", "FileNotFoundError"]

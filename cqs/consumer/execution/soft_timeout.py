@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import dis
 import math
 import signal
 import sys
@@ -11,9 +12,12 @@ import sysconfig
 import threading
 import time
 from contextlib import suppress
+from itertools import takewhile
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any
 
+from cqs.consumer.execution.queries import cancel_query
 from cqs.consumer.job import SoftTimeout
 
 BLOCKED_S, REPEAT_S = 0.01, 1.0
@@ -43,6 +47,7 @@ class SoftLimit:
         self._thread = 0
         self._caller: FrameType | None = None
         self._reached: FrameType | None = None
+        self._followed: list[FrameType] = []
 
     @property
     def has_passed(self) -> bool:
@@ -73,7 +78,10 @@ class SoftLimit:
             self._timer.cancel()
         else:
             signal.setitimer(signal.ITIMER_REAL, 0)
-        self._caller = self._reached = None
+        if self._followed:
+            sys.setprofile(None)
+            sys.settrace(None)
+        self._caller, self._reached, self._followed = None, None, []
         if isinstance(error, SoftTimeout) and not error.args:
             error.args = (self._describe(),)
         is_only_cause = self._task and self._has_cancelled and not self._task.uncancel()
@@ -110,31 +118,52 @@ class SoftLimit:
 
     def _raise_here(self, _number: int, frame: FrameType | None) -> None:
         """Signals are handled at a loop's jump, which CPython may count as outside a `try` around that loop. So in the
-        application's own code, `_follow` raises at the next instruction, unless a blocking call keeps it from that."""
+        application's own code, `_follow` raises at the next instruction, unless a blocking call keeps it from that.
+        It also replaces the error of a cancelled query, which the driver must read to keep its connection usable."""
         if not self._is_inside or self._reached:
             return
-        is_left_to_follow = not self.has_raised and frame is not None and _is_applications(frame)
-        self.has_raised = True
-        while frame is not None and frame is not self._caller:
-            if _is_applications(frame):
-                frame.f_trace, frame.f_trace_opcodes = self._follow, True
-                sys.settrace(lambda *_: None)
-                signal.setitimer(signal.ITIMER_REAL, BLOCKED_S if is_left_to_follow else REPEAT_S)
-            frame = frame.f_back
+        is_first, self.has_raised = not self.has_raised, True
+        stack = list(takewhile(lambda one: one is not self._caller, (one for one, _ in walk_stack(frame))))
+        is_cancelled = cancel_query(stack)
+        self._followed = [one for one in stack if _is_applications(one)]
+        if not self._followed:
+            raise SoftTimeout
+        is_left_to_follow = is_first and (is_cancelled or frame in self._followed)
+        self._start_tracing()
+        signal.setitimer(signal.ITIMER_REAL, BLOCKED_S if is_left_to_follow and not is_cancelled else REPEAT_S)
         if not is_left_to_follow:
             raise SoftTimeout
 
+    def _start_tracing(self, *_: object) -> None:
+        sys.setprofile(None)
+        for frame in self._followed:
+            frame.f_trace, frame.f_trace_opcodes = self._follow, self._reached is None
+        sys.settrace(lambda *_: None)
+
     def _follow(self, frame: FrameType, event: str, argument: Any) -> Any:
-        """Traces the application's frames until one has the exception, which a library may swallow or replace."""
-        if self._reached or event == "return":
+        """Traces the application's frames. A library may swallow or replace the exception before the first of them
+        has it, and replace it later, in a decorator or at the end of a `with` block."""
+        error = argument[1] if event == "exception" else None
+        if event == "return" or (self._reached and error is None):
             return None
-        self._reached = frame
-        sys.settrace(None)
-        if event != "exception":
-            raise SoftTimeout
-        if not isinstance(argument[1], SoftTimeout):
-            raise SoftTimeout from argument[1]
-        return None
+        is_due = not isinstance(error, SoftTimeout) and (not self._reached or self._is_replaced(frame, argument))
+        self._reached, frame.f_trace_opcodes = frame, False
+        if not is_due:
+            return None
+        sys.setprofile(self._start_tracing)  # Raising here ends the tracing; the next call or return resumes it.
+        raise SoftTimeout from error
+
+    def _is_replaced(self, frame: FrameType, raised: Any) -> bool:
+        """Whether a library raised this as SoftTimeout passed through it. Errors of the application's clean-up stay."""
+        _, error, traceback = raised
+        is_leaving_block = dis.opname[frame.f_code.co_code[frame.f_lasti]] == "WITH_EXCEPT_START"
+        if frame is self._reached and not (is_leaving_block and isinstance(sys.exception(), SoftTimeout)):
+            return False
+        if any(_is_applications(one) for one, _ in walk_tb(traceback.tb_next)):
+            return False
+        while error is not None and not isinstance(error, SoftTimeout):
+            error = error.__context__
+        return error is not None
 
 
 def _is_applications(frame: FrameType) -> bool:
