@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from cqs.cache.interface import Entry, QueueCache, Received, Residency, State, Taken, TakeRequest
+from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.coherence.activity import Activity
@@ -40,6 +40,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
+from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
@@ -54,8 +55,9 @@ from cqs.util.retry import retry_forever
 IN_FLIGHT_AT_ONCE = 1_000
 PART_BYTES = 1 << 20
 MOVERS_MAX = 4
-POP_GRACE_S = 1.0
-"""Far longer than a pop takes from its delete in the store to its remove from the cache."""
+POP_POLL_S = 0.25
+HOLD_MS = 60_000
+"""How long a message that was moved stays hidden in its source if the node that is to remove it dies, too."""
 
 
 class _Moved(NamedTuple):
@@ -161,25 +163,54 @@ class Transfer:
         return arrived
 
     async def remove_moved(self, source: Queue) -> int:
-        """Removes from the source's cache what a node that died had already moved. Returns when the last of the other
-        messages in flight becomes visible (ms), 0 if there are none: that node may have taken them and not moved
-        them. A message that a pop has just deleted looks the same, and would be lost if the pop's own remove did not
-        come first."""
+        """Removes from the cache of the source's shards what a node that died had already moved. Returns when the last
+        of the other messages in flight becomes visible (ms), 0 if there are none: that node may have taken them and
+        not moved them.
+
+        A message that a pop has just deleted looks the same, and a pop delivers only what its own remove finds. So
+        such messages are kept hidden until they are gone, or until any pop of them has passed its own deadline:
+
+            a pop                        cache              this node                         if it removed at once
+            ─────                        ─────              ─────────                         ─────────────────────
+            takes m ───────────────────► m in flight
+            store.delete(m) ══ done                         the store has no m
+            (slow)                       m in flight ◄───── extends the lease, waits          removes m
+            removes m: delivers it ────► m gone ──────────► goes on                           m is lost
+
+        The lease is looked up after the store is read. A pop with a later one finds nothing stored to deliver.
+        """
+        visible_ms, held = 0, list[tuple[Queue, list[Ticket]]]()
+        for shard in source.list_readable():
+            async for page in self._scan_in_flight(shard):
+                stored = await self.store.filter_stored(shard, [entry.address for entry in page])
+                visible_ms = max([visible_ms, *(entry.visible_ms for entry in page if entry.address in stored)])
+                gone = [entry.address for entry in page if entry.address not in stored]
+                cached = await self.cache.lookup(shard_of(shard), gone) if gone else []
+                if tickets := [Ticket(entry.address, entry.receive_number) for entry in cached if entry]:
+                    held.append((shard, tickets))
+        until_s = self.clock.monotonic_s() + pop_path.LEASE_MS / 1_000
+        while held and self.clock.monotonic_s() < until_s:
+            held = [(shard, left) for shard, tickets in held if (left := await self._hold_or_remove(shard, tickets))]
+            if held:
+                await self.clock.sleep(POP_POLL_S)
+        for shard, tickets in held:
+            await self.updates.remove(shard, [ticket.address for ticket in tickets])
+        return visible_ms
+
+    async def _scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
         after: int | None = None
-        visible_ms, gone = 0, list[int]()
         while True:
             page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, IN_FLIGHT_AT_ONCE)
-            addresses = [entry.address for entry in page.entries]
-            stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
-            gone += [address for address in addresses if address not in stored]
-            visible_ms = max([visible_ms, *(entry.visible_ms for entry in page.entries if entry.address in stored)])
-            after = page.after
-            if after is None:
-                break
-        if gone:
-            await self.clock.sleep(POP_GRACE_S)
-            await self.updates.remove(source, gone)
-        return visible_ms
+            if page.entries:
+                yield page.entries
+            if (after := page.after) is None:
+                return
+
+    async def _hold_or_remove(self, source: Queue, tickets: Sequence[Ticket]) -> list[Ticket]:
+        """Extends and returns the leases that are current, and removes the messages of those that have ended."""
+        fenced = list(zip(tickets, await self.cache.fence(shard_of(source), tickets, HOLD_MS), strict=True))
+        await self.updates.remove(source, [ticket.address for ticket, outcome in fenced if outcome is Outcome.STALE])
+        return [ticket for ticket, outcome in fenced if outcome is Outcome.DONE]
 
     async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> None:
         """Removes from the cache those that the store lacks."""

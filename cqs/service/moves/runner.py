@@ -81,6 +81,7 @@ async def _execute(engine: Engine, handle: str, running: set[str]) -> None:
                 if not is_begun:
                     held_until_ms = await _begin(engine, handle)
                     is_begun = True
+                    continue  # That may have taken longer than this node leads.
                 wait_ms = await _finish_on_cancel(step(engine, handle, held_until_ms))
                 retry_ms = RETRY_MIN_MS
             except Exception as error:
@@ -102,8 +103,8 @@ async def _begin(engine: Engine, handle: str) -> int:
     source = source_of(task, engine.registry)
     if source is None:
         return 0
-    held_until_ms = [await engine.coherence.transfer.remove_moved(shard) for shard in source.list_readable()]
-    return min(max(held_until_ms), engine.clock.now_ms() + LEASE_MS)
+    held_until_ms = await engine.coherence.transfer.remove_moved(source)
+    return min(held_until_ms, engine.clock.now_ms() + LEASE_MS)
 
 
 async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | None:

@@ -206,18 +206,60 @@ async def test_sweep_leaves_what_it_has_put_back_to_a_pop_that_is_quicker(monkey
     assert [await finish() for finish in pops] == [["m"]]
 
 
-async def test_move_task_that_begins_lets_a_pop_finish():
-    town, a, b, queue = await two_nodes()
+@both_kinds
+@pytest.mark.parametrize("delay_ms", [0, 2_000, LEASE_MS - 1_000])
+async def test_move_task_that_begins_lets_a_pop_finish(name, delay_ms):
+    town, a, b, queue = await two_nodes(name)
     await a.send(queue, "m")
     finish = await start_pop(b, queue, town.cache, "remove")
-    popped = []
+    due_ms, popped = town.clock.now_ms() + delay_ms, []
 
-    async def pause(_):
-        popped.extend(await finish())
+    async def pause(ms):
+        town.clock.advance_ms(ms)
+        if town.clock.now_ms() >= due_ms:
+            popped.extend(await finish())
 
     await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
 
     assert popped == ["m"]
+
+
+async def test_move_task_that_begins_spares_a_pop_of_what_it_saw_under_an_earlier_lease(monkeypatch):
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    held, pops, popped = await a.receive(queue), [], []
+
+    async def filter_after_a_pop(*args):
+        monkeypatch.undo()
+        await receive.release(a.engine, queue, held)
+        pops.append(await start_pop(b, queue, town.cache, "remove"))
+        return await town.store.filter_stored(*args)
+
+    async def pause(_):
+        popped.extend(await pops.pop()())
+
+    monkeypatch.setattr(town.store, "filter_stored", filter_after_a_pop)
+    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+
+    assert popped == ["m"]
+
+
+@both_kinds
+@pytest.mark.parametrize("left_ms", [0, 1])
+async def test_moved_message_stays_hidden_while_a_move_task_waits_for_pops(name, left_ms):
+    town, a, _, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    (held,) = await a.receive(queue, visibility_ms=1_000)
+    await town.store.delete(queue, [held.message.address])
+    town.clock.advance_ms(1_000 - left_ms)
+
+    async def pause(ms):
+        town.clock.advance_ms(ms)
+        assert (await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)).visible == 0
+
+    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+
+    assert await town.cache.lookup(shard_of(queue), [held.message.address]) == [None]
 
 
 @pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])

@@ -19,7 +19,7 @@ from cqs.service.moves.runner import LEASE_MS, NO_QUEUE, step
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
 from tests.cluster import Town
 from tests.engine import ACCOUNT, Bench, no_pause, sleeping, until
-from tests.unit.service.moves.dead_letters import running, with_dead_letters
+from tests.unit.service.moves.dead_letters import carry_out, running, with_dead_letters
 
 DEAD = QueueName(ACCOUNT, "dead")
 
@@ -181,8 +181,7 @@ async def test_what_a_mover_that_was_killed_had_moved_is_not_handed_out_from_its
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
     await kill_mover(town, a, handle, "cqs.coherence.cache_updates.CacheUpdates.remove", monkeypatch)
-    async with running(b):
-        await until(lambda: not b.engine.moves.active())
+    await town.wait_for(carry_out(b), "b", is_working=False)
     town.clock.advance_ms(LEASE_MS)
     await town.beat()
     await revisibility.step(b.engine)
