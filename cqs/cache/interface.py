@@ -240,6 +240,9 @@ class Window(msgspec.Struct, frozen=True):
     cached: Counts
     overflow: Overflow
     capacity: int | None
+    grouped: int = 0
+    """How many ready messages of a fair queue have a group. They count towards the capacity, but not towards the
+    window's size, or a flood would keep the messages without a group out of the cache, and all that follow them."""
 
     def add_overflow(self) -> Counts:
         """The counts of the whole shard, which never looks empty."""
@@ -265,8 +268,8 @@ class Sight(msgspec.Struct, frozen=True):
         is_uncounted = self.window is not None and self.window.overflow.notes.count_after_ms is not None
         return self.state.residency is Residency.READY and not is_uncounted
 
-    def with_overflow(self, overflow: Overflow, capacity: int | None) -> Sight:
-        window = Window(self.counts, overflow, capacity)
+    def with_overflow(self, overflow: Overflow, capacity: int | None, grouped: int) -> Sight:
+        window = Window(self.counts, overflow, capacity, grouped)
         counts = window.add_overflow() if self.state.residency is Residency.READY else self.counts
         return Sight(self.state, counts, self.stranded, window)
 
@@ -306,7 +309,8 @@ class QueueCache(Protocol):
         message) or on one with another `epoch` (None = any), where it returns ABSENT.
 
         Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
-        wait there (`cqs.cache.memory.overflow`). With 0 only the last holds, and they are not counted."""
+        wait there (`cqs.cache.memory.overflow`). With 0 only the last holds, and they are not counted.
+        The window is larger by `Window.grouped`."""
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """ready → in flight, at most `count_max`; counts and numbers each receive. With `visibility_ms` 0 the messages

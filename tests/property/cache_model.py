@@ -189,6 +189,14 @@ class ShardModel:
         assert set(touched) <= set(self.line)
         room = max(0, self.room(request))
         assert len(received) == room or (len(received) < room and set(touched) == set(self.line))
+        if received and any(self.notes[address].group is None for address in set(self.line) - set(touched)):
+            self.check_not_flooding(self.notes[received[0]].group, len(dead))
+
+    def check_not_flooding(self, group: str | None, dead: int) -> None:
+        """For a tenant that was served before a message without a group: it had no large share of those in flight."""
+        in_flight = [self.notes[address].group for address in self.in_state(State.IN_FLIGHT)]
+        own = in_flight.count(group)
+        assert group is None or own < 30 or 10 * own <= len(in_flight) + dead
 
     def check_turns(self, taken: Taken, request: TakeRequest, now_ms: int) -> None:
         """Checks that a FIFO shard's messages were allowed, in order, of few groups, and as many as possible."""

@@ -199,7 +199,7 @@ class MemoryCache:
         if held is None:
             return Sight(_ABSENT, Counts())
         sight = Sight(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
-        return sight.with_overflow(held.skips.overflow, self.capacity) if held.skips else sight
+        return sight.with_overflow(held.skips.overflow, self.capacity, held.count_grouped()) if held.skips else sight
 
     async def drop(self, shard: Shard) -> None:
         held = self._shards.pop(shard, None)

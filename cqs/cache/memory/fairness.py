@@ -3,7 +3,7 @@
 Only a shard that has seen a message group has this. A tenant's load is forgotten once it has no message ready or in
 flight and its recent processing time is trivial, so a million groups of one message each leave nothing behind.
 
-A tenant is a message group of a standard queue. It is noisy while it has messages waiting, sent some recently, and
+A tenant is a message group of a standard queue. It is noisy while it has messages waiting, however old, and
 
     has > 10 % of the messages in flight and at least 30 of them,   or
     used > 10 % of the processing time of the last five minutes, and more than a trivial amount.
@@ -66,9 +66,9 @@ class BusyMeter:
             self._since_ms = now_ms
 
 
-def is_noisy(own: BusyMeter, total: BusyMeter, *, backlog: int, last_send_ms: int, now_ms: int) -> bool:
+def is_noisy(own: BusyMeter, total: BusyMeter, *, backlog: int, now_ms: int) -> bool:
     """Whether the tenant with meter `own` and `backlog` ready messages is noisy in a queue with meter `total`."""
-    if backlog == 0 or now_ms - last_send_ms >= WINDOW_MS:
+    if backlog == 0:
         return False
     if own.in_flight >= NOISY_IN_FLIGHT_MIN and own.in_flight > NOISY_SHARE * total.in_flight:
         return True
@@ -83,12 +83,11 @@ _READY = State.READY
 class Tenant:
     """Load and parked queue of one message group (tenant)."""
 
-    __slots__ = ("backlog", "last_send_ms", "meter", "name", "parked")
+    __slots__ = ("backlog", "meter", "name", "parked")
 
     def __init__(self, name: str, now_ms: int) -> None:
         self.name = name
         self.backlog = 0
-        self.last_send_ms = 0
         self.meter = BusyMeter(0, now_ms)
         self.parked: deque[Entry] | None = None
 
@@ -115,13 +114,17 @@ class Tenants:
         self._prune_at = _PRUNE_SLACK
         self._now_ms = now_ms
 
+    @property
+    def ungrouped(self) -> int:
+        """How many ready messages have no group."""
+        return self._ungrouped
+
     def arrived(self, entry: Entry) -> None:
         """The message has become ready."""
         if entry.group is None:
             self._ungrouped += 1
             return
         tenant = self._tenant(entry.group)
-        tenant.last_send_ms = max(tenant.last_send_ms, entry.sent_ms)
         self._backlogged += tenant.backlog == 0
         tenant.backlog += 1
 
@@ -232,9 +235,7 @@ class Tenants:
         return not is_alone and self._is_noisy(tenant, now_ms)
 
     def _is_noisy(self, tenant: Tenant, now_ms: int) -> bool:
-        verdict = is_noisy(
-            tenant.meter, self._total, backlog=tenant.backlog, last_send_ms=tenant.last_send_ms, now_ms=now_ms
-        )
+        verdict = is_noisy(tenant.meter, self._total, backlog=tenant.backlog, now_ms=now_ms)
         if verdict:
             self._seen_noisy[tenant.name] = tenant
         else:

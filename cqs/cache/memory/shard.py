@@ -35,6 +35,7 @@ from cqs.cache.interface import (
 from cqs.cache.memory.ledger import Ledger
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.replays import Replays
+from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
 from cqs.cache.overflow import CHECK_MS, LOW_WATER, TOP_UP_LEASE_MS, Overflow
 from cqs.sharding.shard import Shard
@@ -95,6 +96,8 @@ class MemoryShard:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
         entries = self._living(entries, removed)
+        if 0 < window < len(ledger.entries) + len(entries):
+            window += self.count_grouped()
         if capacity is not None:
             window = min(window, capacity)
         if self.skips or (0 < window < len(ledger.entries) + len(entries) and self.residency is Residency.READY):
@@ -105,6 +108,11 @@ class MemoryShard:
         if self.shard.is_fifo:
             self._raise_top(entries)
         ledger.add(entries, ledger.order.join, now_ms)
+
+    def count_grouped(self) -> int:
+        """See `Window.grouped`."""
+        order = self._ledger.order
+        return order.count_grouped() if isinstance(order, StandardReadyQueue) else 0
 
     def _put_or_skip(self, entry: Entry, now_ms: int, window: int, capacity: int | None) -> None:
         ledger, is_fifo, is_ready = self._ledger, self.shard.is_fifo, self.residency is Residency.READY

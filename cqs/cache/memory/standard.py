@@ -119,6 +119,9 @@ class StandardReadyQueue:
     def noisy_groups(self, now_ms: int) -> int:
         return 0 if self._tenants is None else self._tenants.noisy_count(now_ms)
 
+    def count_grouped(self) -> int:
+        return 0 if self._tenants is None else self._ready - self._tenants.ungrouped
+
     def _arrived(self, entry: Entry, now_ms: int) -> None:
         if self._tenants is None and entry.group is not None:
             self._begin_fairness(now_ms)

@@ -53,7 +53,7 @@ def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
         ),
         stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
     )
-    return sight.with_overflow(decode_overflow(overflow[0]), capacity) if overflow else sight
+    return sight.with_overflow(decode_overflow(overflow[0]), capacity, int(overflow[1])) if overflow else sight
 
 
 PARTS_MAX = 3

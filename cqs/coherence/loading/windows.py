@@ -48,10 +48,11 @@ class Windows:
     def measure_room(self, queue: Queue, window: Window, has_groups: bool) -> tuple[int, int]:
         """How many more ready messages fit, and how many do in all."""
         size, held = self._get_size(queue, has_groups), window.cached.ready
+        limit = size + window.grouped
         if window.capacity is not None:
-            size = min(size, window.capacity)
+            size, limit = min(size, window.capacity), min(limit, window.capacity)
             held += window.cached.delayed if queue.settings.is_fifo else 0  # They can't be deferred.
-        return max(0, size - held), size
+        return max(0, limit - held), size
 
     async def read(self, queue: Queue) -> Window | None:
         """None = the shard is not partial. Raises CacheUnavailable."""

@@ -92,11 +92,27 @@ class FairRules:
 
         assert of(await standard.take(1)) == [11]
 
-    async def test_five_minutes_without_sends_end_the_noise(self, standard: CacheBench) -> None:
+    async def test_flood_yields_for_as_long_as_its_backlog_lasts(self, standard: CacheBench) -> None:
+        await standard.put(*range(1, 101), group="loud")
+        held = of(await standard.take(4, visibility_ms=600_000))
+
+        for number in range(201, 221):
+            await standard.advance(60_000)
+            await standard.remove(*held)
+            await standard.put(number, group=f"quiet-{number}")
+            held = of(await standard.take(4, visibility_ms=600_000))
+            assert held[0] == number
+
+    async def test_noise_ends_when_nothing_has_been_in_flight_for_long(self, standard: CacheBench) -> None:
         await standard.put(*range(1, 61), group="loud")
-        await standard.take(30, visibility_ms=3_600_000)
-        await standard.advance(301_000)
-        await standard.put(101, group="quiet")
+        taken = await standard.take(30, visibility_ms=600_000)
+        await standard.advance(60_000)
+        await standard.remove(*of(taken))
+        await standard.put(101, 102, group="quiet")
+        assert of(await standard.take(1)) == [101]
+        await standard.remove(101)
+
+        await standard.advance(600_000)
 
         assert of(await standard.take(1)) == [31]
 

@@ -42,6 +42,13 @@ class WindowRules:
 
         assert (of(await bench.take()), await read_overflow(bench)) == ([4], None)
 
+    async def test_tenants_of_a_fair_queue_do_not_fill_the_window(self, standard):
+        await standard.put(1, 2, 3, group="loud")
+        await put(standard, 4, 5, 6)
+
+        (sight,) = await standard.cache.survey([standard.shard])
+        assert (sight.window.grouped, sight.window.overflow) == (3, Overflow(start=6, count=1))
+
     async def test_a_repeated_put_is_not_counted_and_a_remove_is_counted_once(self, bench):
         await put(bench, 1, 2, 3, 4, 5)
         await put(bench, 4, window=0)

@@ -15,9 +15,8 @@ if reply then
   return reply
 end
 
--- include: shard tombstones entries transitions
+-- include: shard tombstones entries transitions grouped
 local epoch, window, capacity = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
-window = capacity > 0 and math.min(window, capacity) or window
 
 use(KEYS[1])
 local s = core and open(core)
@@ -25,6 +24,8 @@ if not s or (epoch ~= '' and state[1] ~= epoch) then
   return 'a'
 end
 local top = state[2] or ''
+window = window > 0 and window + count_grouped(s) or 0
+window = capacity > 0 and math.min(window, capacity) or window
 
 -- Returns those that join the window; the others go to the overflow.
 local function admit(messages)

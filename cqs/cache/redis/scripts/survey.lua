@@ -1,11 +1,11 @@
--- include: common shard transitions tombstones replays
+-- include: common shard transitions tombstones replays grouped
 -- State and counts of shards. Also drops stale items, old tombstones and old replays, which nothing else drops in a
 -- shard where nothing is removed or taken any more, and tenants that have become idle by themselves; does not extend the
 -- life of an idle shard.
 -- Keys: the state of each shard.
 -- Returns for each {residency a|i|r, epoch, ready, in flight, delayed, groups in flight, noisy groups, sent time of the
 -- oldest ('' = none), how many places in the line are taken; of a pool also how many tenants and
--- zones have a pointer; of a partial shard {start, count, notes}}, or {} when it is absent.
+-- zones have a pointer; of a partial shard {start, count, notes} and count_grouped}, or {} when it is absent.
 
 local sweeps_left, prunes_left = SWEEP_MAX, 500
 
@@ -44,7 +44,7 @@ local function look()
   close(s, true)
   return { s.residency, epoch, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
     oldest and text(oldest) or '', line.standing(), s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
-    s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0, overflow }
+    s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0, overflow, overflow and count_grouped(s) }
 end
 
 local found = {}

@@ -3,6 +3,7 @@
 --   tenants hash  group -> "backlog last_send_ms" + meter;  BLANK -> "ungrouped backlogged" + meter, for all together:
 --                 how many ready messages have no group, and how many groups have ready messages
 --                 a meter: " in_flight since_ms window busy_ms earlier_ms"
+--                 last_send_ms is kept for nodes up to 0.5.0, whose rule reads it
 --   noisy   set   groups that were noisy when last checked
 --
 -- A tenant is idle, and forgotten, when nothing of it is ready, parked or in flight and it did little recent work. One
@@ -78,7 +79,7 @@ local function tenants_of(has_parked)
   end
 
   local function judge(t)
-    if t.backlog == 0 or now - t.last_send >= WINDOW_MS then
+    if t.backlog == 0 then
       return false
     end
     if t.n >= NOISY_IN_FLIGHT_MIN and t.n > NOISY_SHARE * total.n then

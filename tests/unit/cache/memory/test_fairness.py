@@ -9,11 +9,8 @@ from cqs.cache.memory.fairness import NOISY_BUSY_MS_MIN, NOISY_IN_FLIGHT_MIN, WI
 START_MS = 1_000 * WINDOW_MS
 
 
-def verdict(
-    own: BusyMeter, total: BusyMeter, now_ms: int, *, backlog: int = 1, last_send_ms: int | None = None
-) -> bool:
-    sent_ms = now_ms if last_send_ms is None else last_send_ms
-    return is_noisy(own, total, backlog=backlog, last_send_ms=sent_ms, now_ms=now_ms)
+def verdict(own: BusyMeter, total: BusyMeter, now_ms: int, *, backlog: int = 1) -> bool:
+    return is_noisy(own, total, backlog=backlog, now_ms=now_ms)
 
 
 def meters(own: int, total: int) -> tuple[BusyMeter, BusyMeter]:
@@ -37,14 +34,6 @@ def test_share_in_flight_above_a_tenth_and_at_least_thirty_is_noisy(own: int, to
 
 def test_no_backlog_is_never_noisy() -> None:
     assert not verdict(*meters(1_000, 1_000), START_MS, backlog=0)
-
-
-def test_five_minutes_without_sends_end_the_noise() -> None:
-    own, total = meters(1_000, 1_000)
-    now_ms = START_MS + WINDOW_MS
-
-    assert verdict(own, total, now_ms, last_send_ms=now_ms - WINDOW_MS + 1)
-    assert not verdict(own, total, now_ms, last_send_ms=now_ms - WINDOW_MS)
 
 
 def test_share_of_processing_time_above_a_tenth_is_noisy() -> None:

@@ -240,3 +240,19 @@ async def test_a_receive_stops_waiting_for_a_window_that_others_keep_empty(bench
 
     assert await bench.receive(queue) == []
     assert len(waits) == 3
+
+
+@pytest.mark.parametrize("is_refilled", [False, True])
+async def test_old_flood_that_is_deeper_than_the_window_holds_up_nobody(bench, is_refilled):
+    queue = await bench.create("orders")
+    await bench.send(queue, *["bulk"] * (HEAD if is_refilled else 100), group="large")
+    bench.clock.advance_ms(3_600_000)
+    await bench.send(queue, "no group")
+    if is_refilled:
+        await refill(bench, queue)
+    await bench.send(queue, "small", group="small")
+    await settle(bench)
+
+    bodies = [body for _ in range(4 + HEAD // 1_000) for body in await bench.bodies(queue)]
+
+    assert {"no group", "small"} <= set(bodies)
