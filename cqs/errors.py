@@ -125,8 +125,10 @@ class ConfigError(CqsError):
 
 
 class QueueDoesNotExist(SqsError):
-    def __init__(self, text: str = "The specified queue does not exist.") -> None:
+    def __init__(self, text: str = "The specified queue does not exist.", *, is_hidden: bool = False) -> None:
+        """`is_hidden`: it does exist, but the caller may not know."""
         super().__init__(text)
+        self.is_hidden = is_hidden
 
 
 class QueueNameExists(SqsError):

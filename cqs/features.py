@@ -67,6 +67,8 @@ ENCRYPTED_MESSAGES = Feature(
      "_Secret.body", "_Secret.attributes", "_Secret.trace_header", "_Secret.dedup_id"),
 )  # fmt: skip
 
+POLICY_CONDITIONS = Feature("policy conditions", "The conditions of this policy need", 1, False, ())
+
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
 NAMES_OF_FIRST_PAIRS = NAMES[:8]

@@ -178,6 +178,9 @@ class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
     user_agent: str | None = None
     referer: str | None = None
     source_arn: str | None = None
+    protocol: str | None = None
+    endpoint: str | None = None
+    """With `protocol`, the subscriber that the call is about."""
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):

@@ -261,7 +261,7 @@ class _Server:
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
-        refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
+        refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
         own += [
             keep_running(SystemClock(), loop) for loop in (self.secrets.run, self.keys.run, *self.backend.list_loops())
@@ -490,6 +490,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
         await runs.end()
+        await auth.credentials.usage.save()
     finally:
         await webhook_client.close()
         if rpc is not None:

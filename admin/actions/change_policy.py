@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from cqs.auth.policy import parser
+from cqs.auth.policy.lint import check_resource_policy
 from cqs.service import permissions, queues
 
 from ..context import ActionResult, RequestContext
@@ -27,6 +28,7 @@ async def save(context: RequestContext, form: Form) -> ActionResult:
     await queues.change_settings(context.console.engine, queue, {"policy": text}, queue.version)
     offer(context, queue, f"The policy of {queue.name} was changed")
     outcome = "The policy is in effect." if text else "The queue has no policy now."
+    outcome += "".join(f" But {one}." for one in check_resource_policy(text, queue.arn)[:1])
     return ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn)
 
 

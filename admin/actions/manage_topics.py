@@ -6,7 +6,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from cqs.auth.topics import authorize_endpoint
+from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
 from cqs.identity import Mode
 from cqs.queue import QueueName, name_of_arn
@@ -71,7 +71,7 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error, unless
     `is_allowing` asks to let the topic into the policies of its queues."""
-    topic, engine = (await find_topic(context, "Subscribe")).topic, context.console.engine
+    topic, engine = (await find_topic(context)).topic, context.console.engine
     _check_json(form)
     attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
     if form.is_on("is_raw"):
@@ -79,6 +79,7 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     if dead_letter := form.word("dead_letter"):
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _build_arn(context, topic, dead_letter)})
     endpoint, protocol = _read_subscriber(context, topic, form.word("queue"))
+    await _authorize_subscriber(context, topic, protocol, endpoint)
     if policy := form.word("DeliveryPolicy"):
         if protocol == SQS:
             raise BadInput("Only a webhook has a delivery policy.")
@@ -103,7 +104,8 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
 
 async def ask_again(context: RequestContext, form: Form) -> ActionResult:
     """Repeats the request to confirm the pending webhook `id`, as its owner could by Subscribe."""
-    topic, subscription = await _find_subscription(context, "Subscribe")
+    topic, subscription = await _find_subscription(context)
+    await _authorize_subscriber(context, topic, subscription.protocol, subscription.endpoint)
     if not context.viewer.sees(subscription.owner):
         raise AccessDenied("This is not a subscription of your account.")
     if not (subscription.is_webhook and subscription.is_pending):
@@ -153,8 +155,15 @@ async def redrive(context: RequestContext, form: Form) -> ActionResult:
     return ActionResult(text, path, target=topic.arn, detail=f"{name_subscription(subscription)}: {sent} sent")
 
 
-async def _find_subscription(context: RequestContext, permission: str) -> tuple[Topic, Subscription]:
-    topic = (await find_topic(context, permission)).topic
+async def _authorize_subscriber(context: RequestContext, topic: Topic, protocol: str, endpoint: str) -> None:
+    context.viewer.check("Subscribe")
+    endpoint = await subscriptions.resolve_endpoint(context.console.engine, endpoint)
+    caller = attach_subscriber(build_caller(context, topic), protocol, endpoint)
+    authorize(Mode(context.console.about.mode), caller, "Subscribe", topic.arn, topic)
+
+
+async def _find_subscription(context: RequestContext, *permissions: str) -> tuple[Topic, Subscription]:
+    topic = (await find_topic(context, *permissions)).topic
     subscription = topic.find_subscription(context.query("id"))
     if subscription is None:
         raise NotFound("Subscription")

@@ -66,7 +66,8 @@ async def set_policy(context: RequestContext, form: Form) -> ActionResult:
         return _done(context, user.name, "Nothing had changed.")
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_policy(user.name, policy)
-    return _done(context, user.name, f"{user.name} has {'a new' if policy else 'no'} policy now.")
+    warning = "".join(f" But {one}." for one in (await accounts.check_policy(policy, user.account))[:1])
+    return _done(context, user.name, f"{user.name} has {'a new' if policy else 'no'} policy now.{warning}")
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:

@@ -83,6 +83,8 @@ async def explain_access(
         is_allowed, reason = False, error.text
     except QueueDoesNotExist:
         is_allowed, reason = False, f"No policy in force lets {user.user_name} see this queue of another account"
+    if "sns:Subscribe" in list_needed(row.name):
+        reason += ". A condition on sns:Protocol or sns:Endpoint may decide otherwise for a given subscriber"
     return CheckAccessResult(allowed=is_allowed, reason=f"{reason}.{_OPEN if resources.mode is Mode.OPEN else ''}")
 
 

@@ -27,6 +27,7 @@ from cqs.api.admission import Admission, weigh
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
+from cqs.api.auth.refusal_log import RefusalLog
 from cqs.api.context import Context
 from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
 from cqs.api.families import Family, negotiate
@@ -169,6 +170,7 @@ class Dispatcher:
         self._exclusion = engine.cluster.membership.exclusion
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
+        self._refusals = RefusalLog(engine.clock, engine.accounts, self._proxies)
         self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
         self._is_strict = is_strict
 
@@ -262,6 +264,7 @@ class Dispatcher:
                 except ServiceUnavailable as failure:
                     error = failure
             action = action or codec.find_action(request, head)
+            self._refusals.log(error, request, head, request_id, action)
             refused = None if action else self._refuse_other_service(request, head, request_id)
             code, reply = refused or self._error_reply(family, codec, error, request_id, action)
         finally:
@@ -294,6 +297,7 @@ class Dispatcher:
         request_id = self.request_ids.next()
         family, codec = negotiate(request, head, self._is_strict)
         action = codec.find_action(request, head)
+        self._refusals.log(error, request, head, request_id, action)
         refused = None if action else self._refuse_other_service(request, head, request_id)
         code, reply = refused or self._error_reply(family, codec, error, request_id, action)
         self._record(action, code, took_ns)

@@ -8,15 +8,16 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from cqs.action_table import UNRESTRICTED, Action
+from cqs.action_table import UNRESTRICTED, Action, list_needed
 from cqs.api.actions.sns.lookup import find_topic
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_identity, refuse
+from cqs.auth.topics import attach_subscriber
 from cqs.errors import InvalidParameter, NotFound
-from cqs.service.topics import rules, topics
+from cqs.service.topics import rules, subscriptions, topics
 from cqs.shapes import move_tasks, peers, queues, transfer
 from cqs.shapes.shape import Shape
-from cqs.shapes.topics import CreateTopicInput
+from cqs.shapes.topics import CreateTopicInput, SubscribeInput
 
 _CHECKED_BY_ACTION = (
     queues.CreateQueueRequest,
@@ -42,12 +43,18 @@ async def authorize_request(context: Context, row: Action, request: Shape) -> No
     if row.resource in ("queue", "account") and url:
         await context.queue(url)
     elif row.resource == "topic" and topic_arn is not None:
+        if isinstance(request, SubscribeInput):
+            endpoint = await subscriptions.resolve_endpoint(context.engine, request.endpoint)
+            context.caller = attach_subscriber(caller, request.protocol, endpoint)
         with suppress(InvalidParameter, NotFound):
             await find_topic(context, topic_arn)
     elif row.resource == "subscription" and (arn := getattr(request, "subscription_arn", None)) is not None:
         with suppress(InvalidParameter):
-            topic_arn = rules.parse_subscription_arn(arn)[0]
+            topic_arn, subscription_id = rules.parse_subscription_arn(arn)
             topic = await topics.find(context.engine, rules.parse_arn(topic_arn))
+            found = topic.find_subscription(subscription_id) if topic else None
+            if found and "sns:Subscribe" in list_needed(row.name):
+                caller = attach_subscriber(caller, found.protocol, found.endpoint)
             authorize_identity(caller, row.name, topic.arn if topic else topic_arn)
     elif row.name in _LISTS:
         authorize_identity(caller, row.name, context.build_arn(_LISTS[row.name], "*"))

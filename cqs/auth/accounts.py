@@ -20,11 +20,12 @@ from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.key_ring import KeyRing
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
-from cqs.auth.policy.identity import compose
+from cqs.auth.policy.identity import compose, list_features
+from cqs.auth.policy.lint import check_user_policy
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
-from cqs.features import IDENTITY_POLICIES, Feature, require_nothing
+from cqs.features import Feature, require_nothing
 from cqs.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
@@ -173,6 +174,19 @@ class Accounts:
         """All accounts, users and keys, read from the store now."""
         return await self._store.identities()
 
+    def get_key_owner(self, key_id: str) -> str:
+        """The name of its user as of the last refresh, also if it is disabled; "" if there is no such key."""
+        return self._credentials.owners.get(key_id, "")
+
+    async def read_key_usage(self) -> dict[str, int]:
+        """As `KeyUsage.read`."""
+        return await self._credentials.usage.read()
+
+    async def check_policy(self, policy: str, account: str) -> list[str]:
+        """The warnings about the policy of a user in this account."""
+        known = None if self._only else {self.home, *(one.account_id for one in (await self.identities()).accounts)}
+        return check_user_policy(policy, account, known)
+
     def build_account(self, account_id: str, name: str = "") -> Account:
         """A checked account, not stored yet."""
         if not ACCOUNT_ID.fullmatch(account_id):
@@ -214,8 +228,7 @@ class Accounts:
 
     async def save_all(self, version: int, records: Sequence[Record], changes: Sequence[Change] = ()) -> bool:
         """As the store's. The caller has checked the records, and `changes` describe them."""
-        if any(isinstance(one, User) and one.policy for one in records):
-            await self._require(IDENTITY_POLICIES)
+        await self._require_for(*(one.policy for one in records if isinstance(one, User) and one.policy))
         is_saved = await note_write(self._store.save_all(version, records), *changes)
         await self._credentials.refresh()
         return is_saved
@@ -248,7 +261,7 @@ class Accounts:
         if sum(one.account == account_id for one in identities.users) >= USERS_PER_ACCOUNT_MAX:
             raise IdentityError(f"Account {account_id} has {USERS_PER_ACCOUNT_MAX} users already: delete one first.")
         if policy and all(one.name != name for one in identities.users):
-            await self._require(IDENTITY_POLICIES)
+            await self._require_for(policy)
         elif policy:
             raise IdentityError(f"There is a user {name!r} already.")
         if all(one.account_id != account_id for one in identities.accounts):
@@ -384,6 +397,10 @@ class Accounts:
             if self.read_secret(key.key_id, key.sealed) is None:
                 raise IdentityError(f"The secret of access key {key.key_id!r} can't be decrypted: delete the key.")
 
+    async def _require_for(self, *policies: str) -> None:
+        for feature in dict.fromkeys(one for policy in policies for one in list_features(policy)):
+            await self._require(feature)
+
     async def _change_user(self, name: str, change: Callable[[User], User]) -> None:
         for _ in range(_TRIES_MAX):
             identities = await self._store.identities()
@@ -393,7 +410,7 @@ class Accounts:
                 check_not_last(identities, user, self.home)
             check_restricted(changed.policy, changed.role, changed.password_hash)
             if changed.policy and changed.policy != user.policy:
-                await self._require(IDENTITY_POLICIES)
+                await self._require_for(changed.policy)
             write = self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1))
             if await note_write(write, describe_user(user, changed)):
                 await self._credentials.refresh()

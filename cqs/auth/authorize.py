@@ -40,7 +40,7 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
         authorize_identity(caller, action, queue.arn)
         return
     if policy is None or not policy.allows_something_to(caller):
-        raise QueueDoesNotExist
+        raise QueueDoesNotExist(is_hidden=True)
     why = (
         "with an explicit deny in a resource-based policy"
         if verdict is Verdict.DENIED
@@ -52,7 +52,7 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
 def authorize_own_queue(caller: Caller, action: str, queue: Queue) -> None:
     """As `authorize_queue`, in signed mode, where a queue's policy neither allows nor denies."""
     if caller.account != queue.account:
-        raise QueueDoesNotExist
+        raise QueueDoesNotExist(is_hidden=True)
     authorize_account(caller, action)
     authorize_identity(caller, action, queue.arn)
 

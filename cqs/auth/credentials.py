@@ -17,6 +17,7 @@ import contextlib
 import structlog
 
 from cqs.auth.encryption import Cipher, DecryptionFailed
+from cqs.auth.key_usage import KeyUsage
 from cqs.clock import Clock
 from cqs.errors import CqsError, ServiceUnavailable
 from cqs.identity import AccessKey, Caller, Credential, Identities, User
@@ -72,6 +73,9 @@ class Credentials:
         self._lock = asyncio.Lock()
         self.identities = Identities(version=-1)
         """As of the last refresh."""
+        self.owners: dict[str, str] = {}
+        """The user's name by the id of each key, usable or not."""
+        self.usage = KeyUsage(store, self._read_key_ids)
         self._refreshed_ms: int | None = None
         self._poll_started_ms = 0
         self._has_failed = False
@@ -120,6 +124,10 @@ class Credentials:
                 if not had_failed:
                     _log.error("access_keys_unknown", reason=str(error))
 
+    async def _read_key_ids(self) -> set[str]:
+        await self.refresh()
+        return set(self.owners)
+
     def _is_outdated(self) -> bool:
         return self._refreshed_ms is None or abs(self._clock.now_ms() - self._refreshed_ms) > self._stale_ms_max
 
@@ -146,6 +154,7 @@ class Credentials:
         self._decrypted = {key_id: one for key_id, one in self._decrypted.items() if key_id in same}
         self._keys = keys
         self.identities = identities
+        self.owners = {key.key_id: key.user for key in identities.keys}
         wrong = {key_id for key_id in keys.keys() - same if not _is_decryptable(keys[key_id][0], self._cipher)}
         wrong = self._undecryptable = wrong | (self._undecryptable & same)
         self.trouble = _UNDECRYPTABLE.format(min(wrong), len(wrong)) if wrong else ""

@@ -13,6 +13,8 @@ queue policy counts for existing subscriptions.
 
 from __future__ import annotations
 
+import re
+
 from msgspec.structs import replace
 
 from cqs.action_table import ACTIONS, SNS, is_in_role
@@ -29,6 +31,13 @@ MISSING, REFUSING = "does not exist", "refuses this topic"
 REFUSED_ACCOUNT = "belongs to another account than the topic, which auth = signed does not allow"
 TOPIC_GRANTS = frozenset(one.permission for one in SNS.values() if one.is_grantable)
 """What a topic's policy can allow to other accounts."""
+_LOGIN = re.compile(r"^(https?://)[^/?#]*@")
+
+
+def attach_subscriber(caller: Caller, protocol: str, endpoint: str) -> Caller:
+    """The caller with the keys sns:Protocol and sns:Endpoint. A URL loses its login, which could disguise its host."""
+    endpoint = _LOGIN.sub(r"\1", endpoint)
+    return replace(caller, circumstances=replace(caller.circumstances, protocol=protocol, endpoint=endpoint))
 
 
 def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | None = None) -> None:
@@ -73,6 +82,7 @@ def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subs
         authorize_endpoint(mode, caller, action, subscription.endpoint)
     elif mode is not Mode.OPEN and caller.account != subscription.owner:
         raise _deny(caller, action, topic.build_arn(subscription), "because it belongs to another account")
+    caller = attach_subscriber(caller, subscription.protocol, subscription.endpoint)
     authorize(mode, replace(caller, role=Role.OPERATOR), "Subscribe", topic.arn, topic)
     authorize_identity(caller, action, topic.arn)
 

@@ -10,6 +10,7 @@ from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.key_checks import check_keys
+from cqs.doctor.policy_checks import check_policies
 from cqs.doctor.public_url_checks import check_public_url
 from cqs.doctor.queue_checks import check_encryption, check_queues
 from cqs.doctor.start_checks import check_start
@@ -46,6 +47,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         findings += check_queues(stored.queues)
         findings += check_keys(loaded, stored.identities)
         findings += check_encryption(loaded, stored.queues)
+        findings += check_policies(stored, Mode(config.security.auth), config.behaviour.account)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
         with suppress(ConfigError):  # `check_start` has reported it.
             findings += check_webhooks(stored, Mode(config.security.auth), build_webhook_hosts(config), clock.now_ms())

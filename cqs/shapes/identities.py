@@ -97,6 +97,7 @@ class KeyEntry(Output, frozen=True, kw_only=True, gc=False):
     key_id: str
     enabled: bool
     created_at: int
+    last_used_at: int | None = None
 
 
 class UserEntry(Output, frozen=True, kw_only=True, gc=False):
@@ -116,9 +117,10 @@ class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class UserResult(Output, frozen=True, kw_only=True, gc=False):
-    """The user after the change."""
+    """The user after the change. `warnings` are about a policy that was set."""
 
     user: UserEntry
+    warnings: list[str] = []
 
 
 class AddKeyResult(Output, frozen=True, kw_only=True, gc=False):

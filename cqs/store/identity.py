@@ -14,6 +14,8 @@ from typing import Protocol
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 
 Record = Account | User | AccessKey | Declarations | SealingKeys | DataKey
+KEY_USAGE = "key usage"
+"""The kind of the rows that say when a key was last used. Older versions pass over them."""
 
 
 class IdentityStore(Protocol):
@@ -37,6 +39,12 @@ class IdentityStore(Protocol):
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         """Writes these, at least one, in one step. The only condition is that `identities_version` is still `version`;
         False otherwise."""
+
+    async def read_key_usage(self) -> dict[str, int]:
+        """When each key was last used, in ms, by its id."""
+
+    async def save_key_usage(self, times: dict[str, int | None]) -> None:
+        """Writes these, at least one; None deletes. It has no condition, and leaves `identities_version` alone."""
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         """Removes the user and all their keys in one step; False when there is no such user."""
@@ -83,6 +91,7 @@ class MemoryIdentities:
     def __init__(self, initial: Identities | None = None) -> None:
         initial = initial or Identities(version=0)
         self._version = initial.version
+        self._usage: dict[str, int] = {}
         self._accounts = {account.account_id: account for account in initial.accounts}
         self._users = {user.name: user for user in initial.users}
         self._keys = {key.key_id: key for key in initial.keys}
@@ -160,3 +169,9 @@ class MemoryIdentities:
         del self._keys[key_id]
         self._version += 1
         return True
+
+    async def read_key_usage(self) -> dict[str, int]:
+        return dict(self._usage)
+
+    async def save_key_usage(self, times: dict[str, int | None]) -> None:
+        self._usage = {key_id: at_ms for key_id, at_ms in {**self._usage, **times}.items() if at_ms is not None}

@@ -76,6 +76,25 @@ def test_the_release_opens_the_data_until_a_user_has_a_policy(tmp_path, tmp_path
         new.run("user", "can", "shop", "DeleteQueue", "orders")
 
 
+@pytest.mark.extended
+def test_a_release_with_policies_reads_a_pruned_one_and_keeps_the_usage_of_keys(tmp_path, tmp_path_factory):
+    release, settings = export("e94bc4af", tmp_path_factory.mktemp("release")), {"auth": "signed"}
+    kms = {"Effect": "Allow", "Action": "kms:*", "Resource": "*", "Condition": {"Null": {"kms:ViaService": "false"}}}
+    with Server(tmp_path, settings) as new:
+        forms = "--send", "orders-*", "--create", "*"
+        new.run("user", "add", "shop", *forms, "--policy", "-", stdin=json.dumps({"Statement": kms}))
+        key = add_key(new, "shop")
+        for name in ("orders-eu", "payroll"):
+            new.call("CreateQueue", key=key, QueueName=name)
+        check_shop(new, key)
+        new.stop()
+    with Server(tmp_path, settings, release) as old:
+        check_shop(old, key)
+
+    (listed,) = json.loads(new.run("key", "list", "-o", "json"))
+    assert listed["last_used"] >= listed["created"]
+
+
 @pytest.fixture(
     params=[
         pytest.param("pair", marks=needs("pg_ctlcluster")),

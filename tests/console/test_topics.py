@@ -238,3 +238,12 @@ async def test_a_queue_that_refuses_the_topic_can_be_made_to_allow_it(open_desk)
 
     page = await desk.post(EVENTS, queue="orders", is_allowing="1")
     assert "was subscribed" in page.words and "refuses this topic" not in page.words
+
+
+async def test_a_deny_of_a_protocol_holds(open_desk):
+    desk = await open_desk("enforced")
+    policy = """{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "sns:Subscribe", "Resource": "*",
+        "Condition": {"StringEquals": {"sns:Protocol": "sqs"}}}}"""
+    await make_topic(desk.bench.engine, "events", {}, Policy=policy)
+
+    assert "explicit deny" in (await desk.post(EVENTS, queue="orders")).words

@@ -8,9 +8,12 @@ any other only their own. The actions raise what `Accounts` raises, and AccessDe
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import wraps
 from typing import Any
+
+from msgspec.structs import replace
 
 from cqs.api.access_check import Resources, explain_access, read_engine
 from cqs.api.context import Context
@@ -21,6 +24,7 @@ from cqs.errors import (
     InvalidParameterValue,
     NoSuchIdentity,
     ResourceNotFound,
+    StoreUnavailable,
     UnsupportedOperation,
 )
 from cqs.identity import Mode, Role, User
@@ -41,7 +45,8 @@ class Administrator:
 
 async def list_users(admin: Administrator, request: shapes.ListUsersRequest) -> shapes.ListUsersResult:
     users = [await _find_user(admin, request.user_name)] if request.user_name else await _list_users(admin)
-    return shapes.ListUsersResult(users=users)
+    usage = await admin.accounts.read_key_usage()
+    return shapes.ListUsersResult(users=[_add_usage(user, usage) for user in users])
 
 
 async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shapes.UserResult:
@@ -54,13 +59,14 @@ async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shap
 async def add_restricted_user(admin: Administrator, request: shapes.AddRestrictedUserRequest) -> shapes.UserResult:
     account, role = _choose_account(admin, request.account), _parse_role(request.role)
     user = await admin.accounts.add_user(request.user_name, account, role, policy=request.policy)
-    return shapes.UserResult(user=_to_entry(user, []))
+    return shapes.UserResult(user=_to_entry(user, []), warnings=await admin.accounts.check_policy(user.policy, account))
 
 
 async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyRequest) -> shapes.UserResult:
     await _find_user(admin, request.user_name)
     await admin.accounts.set_policy(request.user_name, request.policy)
-    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+    user = await _find_user(admin, request.user_name)
+    return shapes.UserResult(user=user, warnings=await admin.accounts.check_policy(user.policy, user.account))
 
 
 async def check_access(admin: Administrator, request: shapes.CheckAccessRequest) -> shapes.CheckAccessResult:
@@ -101,7 +107,10 @@ async def add_key(admin: Administrator, request: shapes.AddKeyRequest) -> shapes
 async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledRequest) -> shapes.UserResult:
     await _find_owner(admin, request.key_id)
     await admin.accounts.set_key_enabled(request.key_id, request.enabled)
-    return shapes.UserResult(user=await _find_owner(admin, request.key_id))
+    user = await _find_owner(admin, request.key_id)
+    with suppress(StoreUnavailable):  # The change is made, and must be reported as made.
+        user = _add_usage(user, await admin.accounts.read_key_usage())
+    return shapes.UserResult(user=user)
 
 
 async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> None:
@@ -205,6 +214,14 @@ async def _list_users(admin: Administrator) -> list[shapes.UserEntry]:
         entry = shapes.KeyEntry(key_id=key.key_id, enabled=key.is_enabled, created_at=key.created_ms)
         keys.setdefault(key.user, []).append(entry)
     return [_to_entry(user, keys.get(user.name, [])) for user in everybody.users if admin.manages(user.account)]
+
+
+def _add_usage(user: shapes.UserEntry, usage: dict[str, int]) -> shapes.UserEntry:
+    keys = [
+        replace(key, last_used_at=usage[key.key_id]) if usage.get(key.key_id, -1) >= key.created_at else key
+        for key in user.keys
+    ]
+    return replace(user, keys=keys)
 
 
 def _to_entry(user: User, keys: list[shapes.KeyEntry]) -> shapes.UserEntry:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from cqs.api.context import Context
-from cqs.errors import MissingParameter
+from cqs.errors import AccessDenied, MissingParameter
+from cqs.queue import Queue
 from cqs.service import tags
 from cqs.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
+from cqs.tag_names import PREFIX
 
 
 async def tag_queue(context: Context, request: TagQueueRequest) -> None:
     queue = await context.queue(request.queue_url)
     if not request.tags:
         raise MissingParameter.named("Tags")
+    authorize_tags(context, queue, request.tags)
     await tags.tag(context.engine, queue, request.tags)
 
 
@@ -19,8 +24,19 @@ async def untag_queue(context: Context, request: UntagQueueRequest) -> None:
     queue = await context.queue(request.queue_url)
     if not request.tag_keys:
         raise MissingParameter.named("TagKeys")
+    authorize_tags(context, queue, request.tag_keys)
     await tags.untag(context.engine, queue, request.tag_keys)
 
 
 async def list_queue_tags(context: Context, request: ListQueueTagsRequest) -> ListQueueTagsResult:
     return ListQueueTagsResult(tags=(await context.queue(request.queue_url)).tags)
+
+
+def authorize_tags(context: Context, queue: Queue, keys: Iterable[str]) -> None:
+    """A `cqs:` tag is a setting, also one that only a later version knows. Raises AccessDenied."""
+    if any(key.startswith(PREFIX) for key in keys):
+        try:
+            context.access.authorize(context.caller, "SetQueueAttributes", queue)
+        except AccessDenied as error:
+            error.hinted(f"A tag that begins with {PREFIX} is a setting of the queue.")
+            raise

@@ -95,9 +95,9 @@ class OpenAccess:
         """Everything is allowed."""
 
 
-def read_key(request: Request, head: Head) -> bytes:
+def read_key(request: Request, head: Head, searched_bytes: int | None = None) -> bytes:
     """The access key ID that the request claims, unverified; b"" if it has none."""
-    match = _KEY.search(head.get(b"authorization") or _join_parameters(request, head))
+    match = _KEY.search(head.get(b"authorization") or _join_parameters(request, head)[:searched_bytes])
     return b"" if match is None else match[1] or match[2]
 
 

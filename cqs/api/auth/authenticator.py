@@ -18,9 +18,11 @@ import msgspec
 
 from cqs.action_table import ACTIONS
 from cqs.api.auth.access import Access, OpenAccess
-from cqs.api.auth.sigv4 import Credentials, Verifier
+from cqs.api.auth.sigv4 import Verifier
 from cqs.api.request import Head, Request
 from cqs.auth.authorize import authorize_account, authorize_own_queue, authorize_queue, authorize_server
+from cqs.auth.credentials import Credentials
+from cqs.auth.key_usage import KeyUsage
 from cqs.clock import Clock
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
 from cqs.identity import DEFAULT_ACCOUNT, Caller, Circumstances
@@ -130,10 +132,16 @@ class SignedAccess:
     mode = Mode.SIGNED
 
     def __init__(
-        self, verifier: Verifier, clock: Clock, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT
+        self,
+        verifier: Verifier,
+        usage: KeyUsage,
+        clock: Clock,
+        proxies: Proxies | None = None,
+        home: str = DEFAULT_ACCOUNT,
     ) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
+        self._used_ms = usage.unsaved_ms
         self._verifiers: dict[str, Verifier] = {}
         self._clock = clock
         self._proxies = proxies or Proxies()
@@ -148,9 +156,10 @@ class SignedAccess:
         if verifier is None:
             verifier = self._verifiers[signing_name] = self._verifier.copy_for(signing_name)
         base = verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
+        now_ms = self._used_ms[base.key_id] = self._clock.now_ms()
         if not (self._is_enforced or base.policy):
             return base
-        at_s = self._clock.now_ms() // 1_000
+        at_s = now_ms // 1_000
         self._decisions.advance(at_s)
         forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
         route = base.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), forwarded
@@ -183,7 +192,7 @@ class SignedAccess:
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         if caller.account != queue.account:
-            raise QueueDoesNotExist
+            raise QueueDoesNotExist(is_hidden=True)
         if not caller.policy:
             authorize_account(caller, action)
         elif not self._decisions.is_allowed(caller, action, queue):
@@ -218,8 +227,8 @@ def build_access(
         return OpenAccess(default_account)
     verifier = Verifier(credentials, clock, region=region, is_verbose=is_verbose)
     if mode is Mode.SIGNED:
-        return SignedAccess(verifier, clock, Proxies(proxies), default_account)
-    return EnforcedAccess(verifier, clock, Proxies(proxies), default_account)
+        return SignedAccess(verifier, credentials.usage, clock, Proxies(proxies), default_account)
+    return EnforcedAccess(verifier, credentials.usage, clock, Proxies(proxies), default_account)
 
 
 def _forwarded_for(request: Request, head: Head) -> bytes | None:

@@ -102,9 +102,15 @@ KEYS = dict(
         _key("aws:userid", {Kind.STRING}, lambda caller: caller.user_id or None),
         _key("aws:UserAgent", {Kind.STRING}, lambda caller: caller.circumstances.user_agent),
         _key("aws:Referer", {Kind.STRING}, lambda caller: caller.circumstances.referer),
+        _key("sns:Protocol", {Kind.STRING}, lambda caller: caller.circumstances.protocol),
+        _key("sns:Endpoint", {Kind.ARN, Kind.STRING}, lambda caller: caller.circumstances.endpoint),
     )
 )
 """By lower-case name: keys are case-insensitive."""
+SUBSCRIBE_KEYS = frozenset({"sns:protocol", "sns:endpoint"})
+"""Only a Subscribe has these, and what counts as one."""
+SERVICE_KEYS = frozenset({"aws:sourcearn", "aws:sourceaccount", "aws:sourceowner", "aws:principalservicename"})
+"""Only a topic's delivery has these."""
 UNEVALUATED_KEYS = frozenset({"aws:principaltype", "aws:requestedregion", "aws:resourceaccount"})
 """On AWS no request lacks these, so taking them for absent would void a Deny."""
 

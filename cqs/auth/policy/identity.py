@@ -1,7 +1,9 @@
 """A user's policy: IAM's identity-based documents, and the short forms that stand for one.
 
 It has the grammar of a queue's policy, without principals. Unlike that, it is refused if any part can't be evaluated or
-would have no effect. Statements about other services, such as S3, are kept, and match no call.
+would have no effect. What is about other services, such as S3, matches no call. It is left out if the policy would
+otherwise be refused, here or by 0.5.0. Any other policy is stored as given, since all versions must make the same text
+of a users file, or they would take it for edited.
 
 A queue's or topic's name is unique in all regions, and its ARN keeps the region that it was created with. So a
 resource that takes rights away (Resource in a Deny, NotResource in an Allow) counts in every region.
@@ -11,16 +13,22 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import lru_cache
+from typing import TypeVar
 
 from cqs import worker_report
 from cqs.action_table import ACTIONS, AWS_ACTIONS, EXTENSIONS, list_needed
 from cqs.auth.policy import parser
-from cqs.auth.policy.conditions import KEYS, Glob, condition
+from cqs.auth.policy.conditions import KEYS, SUBSCRIBE_KEYS, Glob, condition
 from cqs.auth.policy.model import Policy, Statement
+from cqs.auth.policy.other_services import MISSING_SNS_ACTION, prune
 from cqs.errors import IdentityError
+from cqs.features import IDENTITY_POLICIES, POLICY_CONDITIONS, Feature
 
+T = TypeVar("T")
 SIZE_MAX = 10_240
 """Characters without white space. After each change of any user, every server reads all policies."""
 SHORT_FORMS = {
@@ -40,9 +48,15 @@ _ACTIONS_OF = {
 _LISTING = {"sqs": "sqs:ListQueues", "sns": "sns:ListTopics"}
 _NAME = re.compile(r"[A-Za-z0-9_.*?-]{1,256}")
 _ACTION = re.compile(r"\*|[a-z0-9*?-]+:[a-z0-9*?]+")
-_NOT_IN_CQS = re.compile(r"sns:.*(sms|platform|endpoint|phonenumber|originationnumber|dataprotection).*")
 _RESOURCE = re.compile(r"arn:aws:(sqs|sns):[a-z0-9*?-]+:([0-9]{12}|[0-9?]*\*[0-9*?]*):[A-Za-z0-9_.*?-]+")
-_DENYING = Policy((Statement(False, (parser.EVERYBODY,), (Glob("*"),), (Glob("*"),)),))
+_CALLED_VIA = frozenset({"aws:calledvia", "aws:calledviafirst", "aws:calledvialast"})
+"""As on AWS, a call that a user makes itself lacks these keys."""
+_BOTH_ACCOUNTS = (
+    ["aws:resourceaccount", "${aws:principalaccount}"],
+    ["aws:principalaccount", "${aws:resourceaccount}"],
+)
+_ALLOWING_NOTHING: parser.Json = {"Sid": "OnlyOtherServices", "Effect": "Allow", "NotAction": "*", "Resource": "*"}
+UNREADABLE = Policy((Statement(False, (parser.EVERYBODY,), (Glob("*"),), (Glob("*"),)),))
 
 
 def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str:
@@ -52,15 +66,24 @@ def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str
         statements = [one for text in documents for one in parser.decode(text)[1]] + _expand(names)
         if not statements:
             return ""
-        text = json.dumps({"Version": parser.VERSIONS[0], "Statement": statements}, separators=(",", ":"))
-        if len(text) > SIZE_MAX:
-            raise ValueError(f"its length without white space is {len(text):,}, and may be {SIZE_MAX:,}")
-        _parse(text)
+        with suppress(ValueError):
+            if POLICY_CONDITIONS not in list_features(text := _write(statements)):
+                return text
+        return _write(list(_convert_each(prune, statements)))
     except json.JSONDecodeError as error:
         raise IdentityError(f"The policy is not valid JSON: {error}.") from error
     except ValueError as error:
         raise IdentityError(f"The policy can't be used: {error}.") from error
-    return text
+
+
+def list_features(text: str) -> list[Feature]:
+    """What a server must know to read this policy."""
+    is_newer = any(
+        one.is_own_account is not None
+        or any(each.key.name.lower() in SUBSCRIBE_KEYS | _CALLED_VIA for each in one.conditions)
+        for one in read_stored(text).statements
+    )
+    return [POLICY_CONDITIONS, IDENTITY_POLICIES] if is_newer else [IDENTITY_POLICIES]
 
 
 @lru_cache(maxsize=4_096)
@@ -69,7 +92,7 @@ def read_stored(text: str) -> Policy:
     try:
         return _parse(text)
     except ValueError:
-        return _DENYING
+        return UNREADABLE
 
 
 def _expand(names: Mapping[str, Sequence[str]]) -> list[parser.Json]:
@@ -94,19 +117,47 @@ def _expand(names: Mapping[str, Sequence[str]]) -> list[parser.Json]:
     return statements
 
 
+def _write(given: Sequence[parser.Json | None]) -> str:
+    """The text to store. None holds the place of a statement that is left out. Raises ValueError."""
+    statements = [one for one in given if one is not None] or [_ALLOWING_NOTHING]
+    text = json.dumps({"Version": parser.VERSIONS[0], "Statement": statements}, separators=(",", ":"))
+    if len(text) > SIZE_MAX:
+        raise ValueError(f"its length without white space and other services is {len(text):,}, and may be {SIZE_MAX:,}")
+    list(_convert_each(_parse_statement, given))
+    return text
+
+
 def _parse(text: str) -> Policy:
-    statements = []
-    for number, raw in enumerate(parser.decode(text)[1], 1):
+    return Policy(tuple(_convert_each(_parse_statement, parser.decode(text)[1])))
+
+
+def _convert_each(convert: Callable[[parser.Json], T], statements: Sequence[parser.Json | None]) -> Iterator[T]:
+    """Adds the statement's number to a ValueError."""
+    for number, raw in enumerate(statements, 1):
         try:
-            statements.append(_parse_statement(raw))
+            if raw is not None:
+                yield convert(raw)
         except ValueError as error:
             raise ValueError(f"statement {number}: {error}") from error
-    return Policy(tuple(statements))
+
+
+def _split_account_condition(raw: parser.Json) -> tuple[parser.Json, bool | None]:
+    """The statement without its comparison of the caller's account with the resource's, and `is_own_account`."""
+    others: dict[str, dict[str, list[str]]] = {}
+    is_own = None
+    for operator, key, values in parser.list_conditions(raw):
+        is_equal = {"StringEquals": True, "StringNotEquals": False}.get(operator.removesuffix("IfExists"))
+        if is_own is None and is_equal is not None and [one.lower() for one in (key, *values)] in _BOTH_ACCOUNTS:
+            is_own = is_equal
+        else:
+            others.setdefault(operator, {})[key] = values
+    return (raw if is_own is None else {**raw, "Condition": others}), is_own
 
 
 def _parse_statement(raw: parser.Json) -> Statement:
     if "Principal" in raw or "NotPrincipal" in raw:
         raise ValueError("a user's policy has no Principal")
+    raw, is_own_account = _split_account_condition(raw)
     if "${" in json.dumps(raw):
         raise ValueError("policy variables are not supported; write the value itself")
     actions, resources = (parser.list_texts(parser.get_member(raw, name), name) for name in ("Action", "Resource"))
@@ -117,14 +168,15 @@ def _parse_statement(raw: parser.Json) -> Statement:
     for resource in resources:
         _check_resource(resource)
     for operator, key, values in parser.list_conditions(raw):
-        if key.lower() not in KEYS:
+        if key.lower() not in KEYS.keys() | _CALLED_VIA:
             known = ", ".join(one.name for one in KEYS.values())
             raise ValueError(f"the condition key {key!r} is not supported; supported are {known}")
         if condition(operator, key, values) is None:
             raise ValueError(f"{operator} does not fit the key {key} or its values")
     narrowing = "NotResource" if raw.get("Effect") == "Allow" else "Resource"
     widened = {narrowing: [_in_any_region(one) for one in resources]} if narrowing in raw else {}
-    return parser.parse_statement({**raw, **widened, "Principal": "*"}, is_with_variables=False)
+    statement = parser.parse_statement({**raw, **widened, "Principal": "*"}, is_with_variables=False)
+    return replace(statement, is_own_account=is_own_account)
 
 
 def _check_action(text: str, beside: Sequence[str]) -> None:
@@ -132,7 +184,7 @@ def _check_action(text: str, beside: Sequence[str]) -> None:
     if not _ACTION.fullmatch(action):
         raise ValueError(f"action {text!r} is not of the form sqs:SendMessage")
     service, pattern = action.partition(":")[0], Glob(action)
-    if service not in AWS_ACTIONS or _NOT_IN_CQS.fullmatch(action):
+    if service not in AWS_ACTIONS or MISSING_SNS_ACTION.fullmatch(action):
         return
     matched = [name for name in AWS_ACTIONS[service] if pattern.matches(f"{service}:{name.lower()}")]
     if not matched:

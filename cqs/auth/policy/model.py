@@ -58,6 +58,11 @@ class Statement:
     is_not_action: bool = False
     is_not_resource: bool = False
     sid: str = ""
+    is_own_account: bool | None = None
+    """It applies only to resources of the caller's account, or only to those of others; None = to both."""
+
+    def names_action(self, action: str) -> bool:
+        return any([pattern.matches(action) for pattern in self.actions]) is not self.is_not_action
 
     def names(self, caller: Caller) -> bool:
         return any([one.covers(caller) for one in self.principals]) is not self.is_not_principal
@@ -67,7 +72,8 @@ class Statement:
         action = f"{resource.split(':')[2]}:{permission.lower()}"
         return (
             self.names(caller)
-            and any([pattern.matches(action) for pattern in self.actions]) is not self.is_not_action
+            and self.names_action(action)
+            and (self.is_own_account is None or self.is_own_account is (resource.split(":")[4] == caller.account))
             and any([pattern.matches(resource) for pattern in self.resources]) is not self.is_not_resource
         )
 

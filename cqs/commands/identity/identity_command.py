@@ -46,6 +46,8 @@ def cells(shown: Mapping[str, object]) -> list[object]:
 
 
 def _cell(value: object) -> object:
+    if value is None:
+        return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
     return (",".join(value) or "-") if isinstance(value, list) else value

@@ -12,7 +12,7 @@ from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Output
 from cqs.util.plural import counted
 
-_TITLES = ("key id", "user", "account", "enabled", "created")
+_TITLES = ("key id", "user", "account", "enabled", "created", "last used")
 
 
 @click.group(help=f"Access keys, which sign the requests of a user.\n\n{WHERE}")
@@ -94,6 +94,7 @@ def _show(session: IdentitySession, users: list[shapes.UserEntry], only: str = "
             "account": user.account,
             "enabled": key.enabled,
             "created": moment(key.created_at),
+            "last_used": None if key.last_used_at is None else moment(key.last_used_at),
         }
         for key_id, (key, user) in sorted(keys.items())
     ]

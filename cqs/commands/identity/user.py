@@ -22,6 +22,7 @@ from cqs.commands.server_command import confirmed
 from cqs.identity import Role
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Output, Shape
+from cqs.util.terminal import escape_text
 from cqs.util.text import decode_text
 
 
@@ -175,7 +176,10 @@ def can(session: IdentitySession, name: str, action: str, resource: str, source_
 
 
 def _change(session: IdentitySession, request: Shape) -> None:
-    shown = _shown(session.call(request, shapes.UserResult).user)
+    done = session.call(request, shapes.UserResult)
+    for text in done.warnings:
+        click.echo(f"cqs: warning: {escape_text(text)}", err=True)
+    shown = _shown(done.user)
     session.show(shown, list(shown), [cells(shown)])
 
 

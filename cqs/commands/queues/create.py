@@ -9,6 +9,7 @@ import click
 
 from cqs.client import Client
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
+from cqs.commands.queues.policy_warnings import warn_of_policy
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
 from cqs.tag_names import describe_unknown_tags
@@ -48,6 +49,7 @@ def command(
         raise click.UsageError("--max-receives needs --dead-letter")
     answer = client.call("CreateQueue", QueueName=name, Attributes=attributes or None, tags=tags or None)
     session.warn(*describe_unknown_tags(tags))
+    warn_of_policy(session, answer["QueueUrl"], attributes)
     session.report(answer, answer["QueueUrl"])
 
 

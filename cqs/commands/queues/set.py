@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import click
 
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
+from cqs.commands.queues.policy_warnings import warn_of_policy
 from cqs.commands.server_command import Session, server_command
 from cqs.tag_names import describe_unknown_tags
 
@@ -23,6 +24,7 @@ def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequenc
     url = client.queue_url(queue)
     if attributes:
         client.call("SetQueueAttributes", QueueUrl=url, Attributes=attributes)
+        warn_of_policy(session, url, attributes)
     if untag:
         client.call("UntagQueue", QueueUrl=url, TagKeys=list(untag))
     if tags:
@@ -38,3 +40,4 @@ def _show(session: Session, url: str) -> None:
     rows = [*found.items(), *((f"tag {name}", value) for name, value in tags.items())]
     session.show({"Attributes": found, "Tags": tags}, ["name", "value"], rows)
     session.warn(*describe_unknown_tags(tags))
+    warn_of_policy(session, url, found)

@@ -9,6 +9,7 @@ from contextlib import suppress
 import click
 import msgspec
 
+from cqs.auth.policy.lint import check_resource_policy
 from cqs.auth.topics import REFUSING
 from cqs.client import CallFailed, Client
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
@@ -41,7 +42,9 @@ def create(session: Session, name: str, attribute: Sequence[str], tag: Sequence[
 
     A NAME that ends in .fifo makes a FIFO topic. Succeeds if it exists already with the same attributes.
     """
-    arn = create_topic(session.client, name, read_queue_attributes(attribute), pairs("--tag", tag))
+    attributes = read_queue_attributes(attribute)
+    arn = create_topic(session.client, name, attributes, pairs("--tag", tag))
+    session.warn(*check_resource_policy(attributes.get("Policy", ""), arn))
     session.report({"TopicArn": arn}, arn)
 
 

@@ -24,6 +24,14 @@ _NOT_SERVED = ("sms", "application", "lambda", "firehose")
 _EMAIL = re.compile(r"[^@:\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
 
 
+async def resolve_endpoint(engine: Engine, endpoint: str) -> str:
+    """The endpoint as policies see it: a queue has its own ARN, whichever region was written."""
+    endpoint = endpoint[: urls.URL_MAX]
+    name = name_of_arn(endpoint)
+    queue = await engine.coherence.registry_sync.read_current(name) if name else None
+    return queue.arn if queue else endpoint
+
+
 def draft(
     engine: Engine, topic: Topic, caller: Caller, endpoint: str, attributes: Mapping[str, str], protocol: str = SQS
 ) -> Subscription:

@@ -18,9 +18,11 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.definitions import Definitions
-from cqs.store.identity import Record, is_user_of, locate, may_replace
+from cqs.store.identity import KEY_USAGE, Record, is_user_of, locate, may_replace
 
 REALM = "cluster"
+USAGE_REALM = "usage"
+"""A partition of its own, since its writes have no condition."""
 ATTEMPTS_MAX = 20
 _Versioned = Account | User | AccessKey
 Plan = Callable[[], Awaitable[Sequence[Write] | None]]
@@ -64,9 +66,10 @@ class CassandraIdentities:
 
     async def _read_all(self, kind: str) -> list[Row]:
         """Name, owner and definition of each."""
+        realm = USAGE_REALM if kind == KEY_USAGE else REALM
 
         async def read(low: str, high: str) -> list[Row]:
-            return await self._session.all(cql.READ_IDENTITIES, (REALM, kind, low, high))
+            return await self._session.all(cql.READ_IDENTITIES, (realm, kind, low, high))
 
         return await read_range(read, "", AFTER_NAMES, split_names)
 
@@ -97,6 +100,18 @@ class CassandraIdentities:
             )
 
         return await self._change(plan, is_done)
+
+    async def read_key_usage(self) -> dict[str, int]:
+        return {key_id: int(text) for key_id, _, text in await self._read_all(KEY_USAGE) if text}
+
+    async def save_key_usage(self, times: dict[str, int | None]) -> None:
+        writes = [
+            Write(cql.DROP_KEY_USAGE, (USAGE_REALM, KEY_USAGE, key_id))
+            if at_ms is None
+            else Write(cql.SAVE_KEY_USAGE, (USAGE_REALM, KEY_USAGE, key_id, str(at_ms)))
+            for key_id, at_ms in times.items()
+        ]
+        await self._session.write(writes)
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:

@@ -250,6 +250,8 @@ COUNT_IDENTITIES = _decide(
 )
 SAVE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, owner, definition) VALUES (?, ?, ?, ?, ?)")
 DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
+SAVE_KEY_USAGE = _write("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
+DROP_KEY_USAGE = _write("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
 
 _TOPIC = "account = ? AND name = ?"
 _TOPIC_PAGE_ROWS = 400

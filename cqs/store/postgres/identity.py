@@ -14,7 +14,7 @@ import msgspec
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 from cqs.store import identity
 from cqs.store.definitions import Definitions
-from cqs.store.identity import MemoryIdentities, locate
+from cqs.store.identity import KEY_USAGE, MemoryIdentities, locate
 from cqs.store.postgres.connection import Connection, Pool, Rows
 from cqs.store.postgres.records import Record, Records
 
@@ -63,6 +63,14 @@ class PostgresIdentities:
 
     async def save_key(self, key: AccessKey, account: str = "") -> bool:
         return await self._change(partial(MemoryIdentities.save_key, key=key, account=account))
+
+    async def read_key_usage(self) -> dict[str, int]:
+        return {key_id: int(text) for _, key_id, _, text in await self._records.list_rows(KEY_USAGE)}
+
+    async def save_key_usage(self, times: dict[str, int | None]) -> None:
+        await self._records.write(
+            *(Record(KEY_USAGE, key_id, None if at_ms is None else str(at_ms)) for key_id, at_ms in times.items())
+        )
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         return await self._change(partial(MemoryIdentities.drop_user, name=name, account=account))

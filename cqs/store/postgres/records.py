@@ -9,6 +9,7 @@ topic version       account/name                      a number
 checkpoint          its name                          text
 sealing keys                        "server"          JSON (`cqs.auth.key_ring`)
 account, user, key, declarations    their name        JSON (`cqs.store.identity`)
+key usage           the key's id                      when it was last used, in ms
 identities          version                           a number
 meta                secret, signing key, clock, sequence; change log, which is only locked
 """

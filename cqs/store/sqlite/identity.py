@@ -20,7 +20,7 @@ from cqs.errors import StoreUnavailable
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
-from cqs.store.identity import Record, is_user_of, locate, may_replace
+from cqs.store.identity import KEY_USAGE, Record, is_user_of, locate, may_replace
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -81,6 +81,12 @@ class SqliteIdentities:
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         return await self._store.executors.write(partial(_save_all, version=version, records=records))
+
+    async def read_key_usage(self) -> dict[str, int]:
+        return await self._store.executors.read(_read_usage)
+
+    async def save_key_usage(self, times: dict[str, int | None]) -> None:
+        await self._store.executors.write(partial(_save_usage, times=times))
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         return await self._store.executors.write(partial(_drop, kind="user", name=name, account=account))
@@ -211,6 +217,18 @@ def _drop(db: sqlite3.Connection, *, kind: str, name: str, account: str) -> bool
         db.execute("DELETE FROM identities WHERE kind = 'key' AND owner = ?", (name,))
     _count(db)
     return True
+
+
+def _read_usage(db: sqlite3.Connection) -> dict[str, int]:
+    return dict(db.execute("SELECT name, CAST(definition AS INTEGER) FROM identities WHERE kind = ?", (KEY_USAGE,)))
+
+
+def _save_usage(db: sqlite3.Connection, *, times: dict[str, int | None]) -> None:
+    for key_id, at_ms in times.items():
+        if at_ms is None:
+            db.execute("DELETE FROM identities WHERE kind = ? AND name = ?", (KEY_USAGE, key_id))
+        else:
+            db.execute("INSERT OR REPLACE INTO identities VALUES (?, ?, '', ?)", (KEY_USAGE, key_id, str(at_ms)))
 
 
 def _count(db: sqlite3.Connection) -> None:

@@ -26,6 +26,7 @@ from tests.unit.store.test_identity import (
     test_of_two_changes_at_once_one_is_refused,
     test_record_is_made_once,
     test_records_come_in_the_order_of_their_names,
+    test_usage_of_keys_is_kept_apart_from_the_identities,
     test_user_needs_an_account_and_a_key_a_user,
     test_version_grows_with_every_change_and_with_no_other_call,
     test_what_was_saved_is_read_back_whole,
@@ -41,6 +42,7 @@ __all__ = [
     "test_of_two_changes_at_once_one_is_refused",
     "test_record_is_made_once",
     "test_records_come_in_the_order_of_their_names",
+    "test_usage_of_keys_is_kept_apart_from_the_identities",
     "test_user_needs_an_account_and_a_key_a_user",
     "test_version_grows_with_every_change_and_with_no_other_call",
     "test_what_was_saved_is_read_back_whole",
@@ -60,6 +62,7 @@ async def node(keyspace: Options) -> AsyncIterator[CassandraStore]:
 @pytest.fixture
 def store(node: CassandraStore, monkeypatch: pytest.MonkeyPatch) -> IdentityStore:
     monkeypatch.setattr(identity, "REALM", f"realm{random.getrandbits(60)}")
+    monkeypatch.setattr(identity, "USAGE_REALM", f"usage{random.getrandbits(60)}")
     return CassandraIdentities(node.session)
 
 

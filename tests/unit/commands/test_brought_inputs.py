@@ -136,3 +136,13 @@ def test_compose_example_may_call_its_app():
     allowed = AllowedHosts(load({}, environment, None).config.notifications.webhook_hosts)
 
     assert allowed.allows_host("app") and all(map(allowed.allows_address, ["172.18.0.3", "192.168.16.2"]))
+
+
+@pytest.mark.parametrize("words", [("create", "new"), ("set", "wages"), ("topic", "create", "new")])
+async def test_a_deny_for_another_resource_is_warned_of(shell, words):
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "arn:aws:sqs:*:444455556666:wages"}
+    await shell.text("create", "wages")
+
+    result = await shell.run(*words, "-a", f"Policy={json.dumps({'Statement': deny})}")
+
+    assert result.exit_code == 0 and "statement 1 can never match" in result.stderr

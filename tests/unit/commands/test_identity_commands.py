@@ -314,3 +314,13 @@ async def _starts(folder: Path, **flags: str) -> str:
     finally:
         await store.close()
     return ""
+
+
+def test_the_command_and_the_doctor_warn_of_a_deny_for_an_unknown_account(run: Run, folder: Path) -> None:
+    deny = {"Effect": "Deny", "Action": "sqs:*", "Resource": "arn:aws:sqs:us-east-1:444455556666:wages"}
+    warning = "names the account 444455556666, which this server does not have"
+
+    for verb in ("add", "policy"):
+        assert warning in run("user", verb, "shop", "--policy", "-", given=json.dumps({"Statement": deny})).stderr
+    ((level, text),) = doctor("--data-dir", str(folder), "--auth", "signed").about("user shop")
+    assert level == "warning" and warning in text

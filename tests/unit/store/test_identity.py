@@ -181,3 +181,14 @@ async def test_identities_survive_a_restart_and_live_beside_the_messages(tmp_pat
         await file.close()
     with pytest.raises(StoreUnavailable):
         await store.identities()
+
+
+async def test_usage_of_keys_is_kept_apart_from_the_identities(store: IdentityStore) -> None:
+    await with_alice(store)
+    before = await store.identities()
+
+    await store.save_key_usage({"AKIA1": 5, "AKIA2": 6, "AKIA3": 7})
+    await store.save_key_usage({"AKIA1": 2**41, "AKIA2": None})
+
+    assert await store.read_key_usage() == {"AKIA1": 2**41, "AKIA3": 7}
+    assert await store.identities() == before

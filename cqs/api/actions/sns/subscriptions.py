@@ -10,7 +10,7 @@ from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.auth.access import read_key
 from cqs.api.context import Context
 from cqs.auth.restrictions import is_allowed
-from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
+from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint, authorize_role
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
 from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
@@ -20,6 +20,9 @@ from cqs.topic import Subscription, Topic
 
 
 async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.SubscribeResponse:
+    if context.access.mode is not Mode.OPEN:
+        endpoint = await subscriptions.resolve_endpoint(context.engine, request.endpoint)
+        context.caller = attach_subscriber(context.caller, request.protocol, endpoint)
     topic = (await find_topic(context, request.topic_arn)).topic
     new = subscriptions.draft(
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
@@ -83,6 +86,7 @@ async def get_subscription_attributes(
     """A webhook's password is only for those who could have set it."""
     (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
     is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
+    caller = attach_subscriber(caller, subscription.protocol, subscription.endpoint)
     is_owner = is_owner and is_allowed(caller, "Subscribe", topic.arn)
     password = await passwords.read(context.engine.key_ring, subscription) if is_owner else None
     attributes = {

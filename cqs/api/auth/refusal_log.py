@@ -1,0 +1,90 @@
+"""Logs who was refused: calls with an unknown key or a wrong signature, and those that a role or policy forbids.
+
+Anybody can cause these lines, so their rate and length are bounded. Each known key has its own allowance for each kind
+of error, and all unknown keys share one, so a flood from one client does not hide the others.
+"""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import unquote
+
+import structlog
+
+from cqs import errors
+from cqs.api.auth.access import read_key
+from cqs.api.auth.authenticator import Proxies
+from cqs.api.request import Head, Request
+from cqs.auth.accounts import Accounts
+from cqs.clock import Clock
+from cqs.util.token_bucket import TokenBuckets
+
+LINES_PER_S, LINES_AT_ONCE = 10, 100
+KEY_LINES_PER_S, KEY_LINES_AT_ONCE = 1, 10
+REASON_MAX, SEARCHED_BYTES = 500, 4_096
+_EXPLAINED = (errors.AccessDenied, errors.SignatureDoesNotMatch)
+"""The first line of their text quotes no credential."""
+_REFUSALS = (
+    *_EXPLAINED,
+    errors.InvalidClientTokenId,
+    errors.IncompleteSignature,
+    errors.MissingAuthenticationToken,
+    errors.RequestExpired,
+)
+_USUAL_KEY_ID = re.compile(r"[A-Z0-9_]{0,24}")
+_MEMBER = rb"(?:Queue(?:Url|Name)|(?:Topic|Target|Source|Resource|Subscription)Arn)"
+_NAMED = re.compile(rb'"%b"\s*:\s*"([^"]+)"|[?&]%b=([^&]+)' % (_MEMBER, _MEMBER))
+_RESOURCE = re.compile(r"(?:https?://[^/]*)?([A-Za-z0-9_.:/-]{1,400})")
+_log = structlog.get_logger("cqs.api")
+
+
+class RefusalLog:
+    """Belongs to one event loop."""
+
+    def __init__(self, clock: Clock, accounts: Accounts | None, proxies: Proxies) -> None:
+        self._clock = clock
+        self._accounts = accounts
+        self._proxies = proxies
+        self._of_all = TokenBuckets(LINES_PER_S, LINES_AT_ONCE)
+        self._of_key = TokenBuckets(KEY_LINES_PER_S, KEY_LINES_AT_ONCE)
+        self._suppressed = 0
+
+    def log(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
+        """Does nothing unless the error is a refusal."""
+        if isinstance(error, errors.QueueDoesNotExist) and error.is_hidden:
+            error = errors.AccessDenied("The queue is another account's. The caller was told that it does not exist.")
+        if not isinstance(error, _REFUSALS):
+            return
+        key_id = read_key(request, head, SEARCHED_BYTES).decode("latin-1")
+        user = self._accounts.get_key_owner(key_id) if self._accounts else ""
+        kind, now_ms = type(error).__name__, self._clock.now_ms()
+        if self._of_key.take(f"{kind} {key_id if user else ''}", now_ms) or self._of_all.take("", now_ms):
+            self._suppressed += 1
+            return
+        more: dict[str, object] = {"untold": self._suppressed} if self._suppressed else {}
+        self._suppressed = 0
+        if isinstance(error, _EXPLAINED):
+            more["reason"] = error.text[:REASON_MAX].partition("\n")[0]
+        if not (user or _USUAL_KEY_ID.fullmatch(key_id)):  # A client may have swapped its id and its secret.
+            key_id = f"{key_id[:4]}..."
+        _log.warning(
+            "access_refused",
+            request_id=request_id,
+            error=kind,
+            key_id=key_id,
+            user=user,
+            action=action,
+            resource=_find_resource(request),
+            address=self._proxies.source_ip(request, head) or "",
+            **more,
+        )
+
+
+def _find_resource(request: Request) -> str:
+    """The name, ARN or path of a URL that the request gives; "" if it has none that is well-formed. A stranger's body
+    is not decoded, and only its ends are searched."""
+    target, body = request.target[:SEARCHED_BYTES], request.body
+    named = _NAMED.search(b"&".join((target, body[:SEARCHED_BYTES], body[-SEARCHED_BYTES:])))
+    given = (named[1] or named[2]) if named else target.partition(b"?")[0].rstrip(b"/")
+    found = _RESOURCE.fullmatch(unquote(given.decode("latin-1")).replace("\\/", "/"))
+    return found[1] if found else ""

@@ -1,0 +1,64 @@
+"""When each access key last signed a call.
+
+A call only notes the time in memory. The times are saved once a minute and at a stop, apart from the keys and their
+version, so that no server reads all users again because of them, and no save can undo a change of a key. After a crash,
+or when two servers save at once, a time may be too early by about a minute.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+
+import structlog
+
+from cqs.errors import CqsError
+from cqs.store.identity import IdentityStore
+from cqs.util.aio import with_timeout
+
+SAVE_S = 60.0
+STOP_S_MAX = 1.0
+KEYS_PER_WRITE = 100
+_log = structlog.get_logger("cqs.credentials")
+
+
+class KeyUsage:
+    """Belongs to one event loop."""
+
+    def __init__(self, store: IdentityStore, read_key_ids: Callable[[], Awaitable[Collection[str]]]) -> None:
+        self._store = store
+        self._read_key_ids = read_key_ids
+        self.unsaved_ms: dict[str, int] = {}
+        """By key id. Whoever has verified a signature writes to it."""
+
+    async def read(self) -> dict[str, int]:
+        """By key id. A time before a key's creation is of a deleted key with the same id. Raises StoreUnavailable."""
+        unsaved = dict(self.unsaved_ms)
+        stored = await self._store.read_key_usage()
+        return stored | {key_id: max(at_ms, stored.get(key_id, 0)) for key_id, at_ms in unsaved.items()}
+
+    async def run(self) -> None:
+        """Saves for ever."""
+        while True:
+            await asyncio.sleep(SAVE_S)
+            await self.save(SAVE_S)
+
+    async def save(self, timeout_s: float = STOP_S_MAX) -> None:
+        """Also forgets deleted keys. A failure is logged, and the times stay for the next call."""
+        try:
+            if self.unsaved_ms:
+                await with_timeout(timeout_s, self._save(dict(self.unsaved_ms)))
+        except (CqsError, TimeoutError) as error:
+            _log.warning("key_usage_not_saved", reason=str(error) or "The store did not answer in time.")
+
+    async def _save(self, times: dict[str, int]) -> None:
+        stored = await self._store.read_key_usage()
+        known = await self._read_key_ids()  # Second, or a key that is new to this server would pass for deleted.
+        changes: dict[str, int | None] = {key_id: ms for key_id, ms in times.items() if ms > stored.get(key_id, 0)}
+        changes |= {key_id: None for key_id in stored if key_id not in known}
+        ordered = sorted(changes.items())
+        for start in range(0, len(ordered), KEYS_PER_WRITE):
+            await self._store.save_key_usage(dict(ordered[start : start + KEYS_PER_WRITE]))
+        for key_id, at_ms in times.items():
+            if self.unsaved_ms.get(key_id) == at_ms:
+                del self.unsaved_ms[key_id]

@@ -1,0 +1,126 @@
+"""Finds each Deny that can never match, as a whole or for something that it names. AWS accepts those, and so does CQS,
+but its author believes in a protection that is not there. The warnings are safe to print."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from cqs.action_table import ACTIONS, AWS_ACTIONS, SNS, SQS, UNRESTRICTED
+from cqs.auth.policy import identity, parser
+from cqs.auth.policy.conditions import KEYS, SERVICE_KEYS, SUBSCRIBE_KEYS, Glob
+from cqs.auth.policy.model import Principal, Statement
+from cqs.auth.policy.other_services import is_foreign, names_own_service
+from cqs.auth.topics import SERVICE
+from cqs.identity import Caller
+
+_ASKED_OF_USER = {
+    f"{service}:{row.permission}".lower(): row
+    for service, rows in AWS_ACTIONS.items()
+    for row in rows.values()
+    if row.name not in UNRESTRICTED
+}
+_ASKED_OF_RESOURCE = {
+    service: {
+        f"{service}:{name}".lower(): {f"{service}:{one}".lower() for one in ACTIONS[row.permission].permissions}
+        for name, row in rows.items()
+        if row.resource in kinds
+    }
+    for service, rows, kinds in (("sqs", SQS, ("queue",)), ("sns", SNS, ("topic", "subscription")))
+}
+"""The permissions about which each action asks the policy of its queue or topic."""
+_NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
+
+
+def check_user_policy(text: str, own_account: str, accounts: Collection[str] | None) -> list[str]:
+    """`accounts`: all of the server; None if the reader may not learn which exist."""
+    if not text:
+        return []
+    policy = identity.read_stored(text)
+    if policy is identity.UNREADABLE:
+        return ["the policy can't be read, so it denies everything"]
+    return [
+        f"the Deny of statement {number} {reason}"
+        for number, (one, raw) in enumerate(zip(policy.statements, parser.decode(text)[1], strict=True), 1)
+        if not one.is_allow
+        for reason in (*_check_accounts(one, own_account, accounts), *_check_user_deny(one, raw))
+    ]
+
+
+def check_resource_policy(text: str, arn: str, principals: Collection[str] | None = None) -> list[str]:
+    """Of the queue or topic with this ARN. `principals`: the ids of all accounts and ARNs of all users, if known."""
+    if not text:
+        return []
+    policy = parser.read_stored(text)
+    if policy is None:
+        return ["the policy can't be read, so it denies nothing"]
+    return [
+        f"the Deny of statement {number} {reason}"
+        for number, one in enumerate(policy.statements, 1)
+        if not one.is_allow
+        for reason in _check_resource_deny(one, arn, principals)
+    ]
+
+
+def _check_accounts(deny: Statement, own: str, accounts: Collection[str] | None) -> Iterator[str]:
+    arns = [one.text.split(":") for one in deny.resources if not is_foreign("Resource", one.text)]
+    for account in () if deny.is_not_resource else sorted({parts[4] for parts in arns if len(parts) > 4}):
+        if not any(map(Glob(account).matches, (own, *(accounts or ())))):
+            lack = "is not the user's" if accounts is None else "this server does not have"
+            yield f"names the account {account}, which {lack}, so that ARN matches nothing in {own}"
+
+
+def _check_user_deny(deny: Statement, raw: parser.Json) -> Iterator[str]:
+    named = {one for one in _ASKED_OF_USER if deny.names_action(one)}
+    denied = {one for one in named if deny.is_not_resource or any(_suits(each, one) for each in deny.resources)}
+    if denied:
+        yield from _check_conditions(deny, denied, is_for_topics=False)
+    elif names_own_service(raw):
+        why = "its actions are not performed on its resources" if named else "it names no action that a policy governs"
+        yield f"can never match, since {why}"
+
+
+def _suits(resource: Glob, permission: str) -> bool:
+    """Whether the pattern may match an ARN on which this is asked. That of a listing has the name `*`."""
+    parts = resource.text.split(":")
+    if len(parts) > 2 and not Glob(parts[2]).matches(permission[:3]):
+        return len(parts) < 6 and "*" in parts[1] + parts[2]
+    return len(parts) < 6 or _ASKED_OF_USER[permission].resource != "account" or Glob(parts[5]).matches("*")
+
+
+def _check_resource_deny(deny: Statement, arn: str, principals: Collection[str] | None) -> Iterator[str]:
+    if any(one.matches(arn) for one in deny.resources) is deny.is_not_resource:
+        yield f"can never match, since its resources do not include {arn!r}"
+    asked = _ASKED_OF_RESOURCE[arn.split(":")[2]]
+    denied = {action for action, permissions in asked.items() if any(map(deny.names_action, permissions))}
+    if deny.is_not_action and not denied:
+        yield "can never match, since it excepts every action"
+    for pattern in () if deny.is_not_action else deny.actions:
+        if not any(map(pattern.matches, denied)) and not (denied and is_foreign("Action", pattern.text)):
+            counted = " and ".join(sorted(asked.get(pattern.text, ())))
+            why = f"counts as {counted}" if counted else "is no action that this policy governs"
+            yield f"can never match {pattern.text!r}, which {why}"
+    if deny.is_not_principal and parser.EVERYBODY in deny.principals:
+        yield "can never match, since it excepts everybody"
+    for one in () if deny.is_not_principal else deny.principals:
+        if not _can_call(one, principals):
+            name = one.account or one.arn or one.service or "Federated"
+            yield f"can never match the principal {name!r}, which this server does not have"
+    yield from _check_conditions(deny, denied, is_for_topics="sqs:sendmessage" in denied and deny.names(_TOPICS))
+
+
+def _can_call(principal: Principal, known: Collection[str] | None) -> bool:
+    if principal.covers(_TOPICS):
+        return True
+    if known is None:
+        return bool(principal.account) or (":user/" in principal.arn and principal.arn.count("/") == 1)
+    return (principal.account or principal.arn) in known
+
+
+def _check_conditions(deny: Statement, denied: Collection[str], *, is_for_topics: bool) -> Iterator[str]:
+    """`is_for_topics`: it covers what topics deliver."""
+    present = set(KEYS).difference(
+        () if is_for_topics else SERVICE_KEYS, () if "sns:subscribe" in denied else SUBSCRIBE_KEYS
+    )
+    for one in deny.conditions:
+        if one.key.name.lower() not in present and not one.holds(_NOBODY):
+            yield f"can never match, since no such request here has the key {one.key.name!r}"

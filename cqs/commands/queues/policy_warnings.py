@@ -1,0 +1,17 @@
+"""Warns of a Deny that can never match, for the commands that set a queue's attributes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from cqs.auth.policy.lint import check_resource_policy
+from cqs.client import CallFailed
+from cqs.commands.server_command import Session
+
+
+def warn_of_policy(session: Session, url: str, attributes: Mapping[str, str]) -> None:
+    """Says nothing to a caller who may not read the queue's ARN."""
+    if policy := attributes.get("Policy"):
+        with suppress(CallFailed):
+            session.warn(*check_resource_policy(policy, session.client.queue_arn(url)))
