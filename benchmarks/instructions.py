@@ -8,6 +8,9 @@ paused while they write, so it finds the same requests waiting however busy the 
 about 2 %. Each stage's figure is the least of several slices, since work that a timer starts only adds to it.
 
 standard, fifo, pool  ten queues of that kind; in the last two, every message has a group of its own
+fifo-queues           as fifo, with two connections a queue
+long-polls            eight receives wait on each queue, and two connections send; receives count under "send". A long
+                      wait costs more, so this count needs a machine that is not busy
 many                  every send wakes a standard queue that was idle, as most are among 100,000
 fan-out, envelopes    a topic with 20 queues, raw or in envelopes; figures are for a copy, and `--batch` is 10
 
@@ -27,6 +30,7 @@ import itertools
 import json
 import pstats
 import re
+import select
 import shutil
 import signal
 import socket
@@ -52,7 +56,10 @@ STAGES = ("send", "receive", "delete")
 CONNECTIONS, QUEUES, SLICES, ROUNDS = 40, 10, 3, 30
 SUBSCRIBERS = 20
 _TOPIC_WORKLOADS = ("fan-out", "envelopes")
-WORKLOADS = (*KINDS, "many", *_TOPIC_WORKLOADS)
+POLLERS = 80
+_KINDS = KINDS | {"fifo-queues": KINDS["fifo"]}
+_CONNECTIONS = {"fifo-queues": 2 * QUEUES, "long-polls": 2 * QUEUES}
+WORKLOADS = (*_KINDS, "long-polls", "many", *_TOPIC_WORKLOADS)
 _WARM_UP_ROUNDS = 3
 _BODY = "x" * 1_024
 _TIMEOUT_S = 300
@@ -84,7 +91,7 @@ class Clients:
         return range(len(self._links))
 
     def _create_queues(self, names: Sequence[str]) -> list[Any]:
-        kind = KINDS.get(self._workload, KINDS["standard"])
+        kind = _KINDS.get(self._workload, KINDS["standard"])
         return self._call("CreateQueue", [kind.describe_queue(name, VisibilityTimeout="900") for name in names])
 
     def _create_topic(self, urls: Sequence[dict[str, Any]]) -> str:
@@ -103,7 +110,7 @@ class Clients:
             publish = _build_sns_request("Publish", TopicArn=self._topic, Message=_BODY)
             self._exchange([publish] * (len(self._links) * self._batch // SUBSCRIBERS))
             return
-        describe = KINDS.get(self._workload, KINDS["standard"]).describe_message
+        describe = _KINDS.get(self._workload, KINDS["standard"]).describe_message
         entries = [[describe(_BODY, str(next(self._numbers))) for _ in range(self._batch)] for _ in self._all]
         self._call_with("SendMessage", urls, entries)
 
@@ -134,11 +141,43 @@ class Clients:
 
     def _exchange(self, requests: Sequence[bytes]) -> list[bytes]:
         links = self._links[: len(requests)]
+        self._write(links, requests)
+        return [_read_answer(link) for link in links]
+
+    def _write(self, links: Sequence[socket.socket], requests: Sequence[bytes]) -> None:
         self._server.send_signal(signal.SIGSTOP)
         for link, request in zip(links, requests, strict=True):
             link.sendall(request)
         self._server.send_signal(signal.SIGCONT)
-        return [_read_answer(link) for link in links]
+
+
+class WaitingClients(Clients):
+    """Further connections wait in long polls, and each polls again when it has got messages."""
+
+    def begin_polls(self, links: Sequence[socket.socket]) -> None:
+        self._pollers = dict(zip(links, itertools.cycle(next(self._urls))))
+        self._poll(links)
+
+    def send(self) -> None:
+        super().send()
+        held: dict[socket.socket, list[Any]] = {}
+        while len(held) < len(self._links):
+            ready, _, _ = select.select(list(self._pollers), [], [], _TIMEOUT_S)
+            assert ready, "no receive was answered"
+            for link in ready:
+                if messages := json.loads(_read_answer(link)).get("Messages"):
+                    held[link] = messages
+                else:
+                    self._poll([link])
+        self._received.append(([self._pollers[link] for link in held], list(held.values())))
+        self._poll(list(held))
+
+    def receive(self) -> None:
+        """That is a part of `send`."""
+
+    def _poll(self, links: Sequence[socket.socket]) -> None:
+        wish = {"MaxNumberOfMessages": self._batch, "WaitTimeSeconds": 20}
+        self._write(links, [request_of("ReceiveMessage", _KEYS, **self._pollers[link], **wish) for link in links])
 
 
 def _build_sns_request(action: str, **parameters: str) -> bytes:
@@ -199,9 +238,16 @@ class CallCounter(Callgrind):
 def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str]) -> dict[str, int]:
     """The count for one message by stage, of the code in `source`."""
     with _serve(source, counter, flags) as (server, port), ExitStack() as stack:
-        address = "127.0.0.1", port
-        links = [stack.enter_context(socket.create_connection(address, _TIMEOUT_S)) for _ in range(CONNECTIONS)]
-        clients, rounds = Clients(server, links, batch, workload), ROUNDS // batch
+
+        def connect(count: int) -> list[socket.socket]:
+            return [
+                stack.enter_context(socket.create_connection(("127.0.0.1", port), _TIMEOUT_S)) for _ in range(count)
+            ]
+
+        links, rounds = connect(_CONNECTIONS.get(workload, CONNECTIONS)), ROUNDS // batch
+        clients = (WaitingClients if workload == "long-polls" else Clients)(server, links, batch, workload)
+        if isinstance(clients, WaitingClients):
+            clients.begin_polls(connect(POLLERS))
         for stage in STAGES * _WARM_UP_ROUNDS:  # Python specializes code that has run a few times.
             getattr(clients, stage)()
         _wait_until_idle(server)
@@ -211,7 +257,7 @@ def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Se
                 getattr(clients, stage)()
             counter.end_slice(server, number)
     totals = [counter.read_total(number + 1) for number in range(len(STAGES) * SLICES)]
-    messages = rounds * CONNECTIONS * batch
+    messages = rounds * len(links) * batch
     return {stage: round(min(totals[place :: len(STAGES)]) / messages) for place, stage in enumerate(STAGES)}
 
 
@@ -304,7 +350,7 @@ def main() -> None:
             rows.append([*by_stage, sum(by_stage)])
             print(f"{name:<19}", *(f"{figure:>9,}" for figure in rows[-1]), flush=True)
         if options.against:
-            print(f"{'ratio':<19}", *(f"{new / old:>9.2f}" for new, old in zip(*rows, strict=True)))
+            print(f"{'ratio':<19}", *(f"{new / old if old else 1:>9.2f}" for new, old in zip(*rows, strict=True)))
 
 
 if __name__ == "__main__":

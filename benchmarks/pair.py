@@ -2,6 +2,7 @@
 
     git worktree add /tmp/before main~5
     python -m benchmarks.pair /tmp/before . --batch 10 --clients 16
+    python -m benchmarks.pair /tmp/before . --scenario long-polls
     python -m benchmarks.pair /tmp/before . --cassandra                         # each with its Redis, on one node
     python -m benchmarks.pair . . --after-python /opt/python3.13/bin/python     # which has CQS's dependencies
 
@@ -24,6 +25,7 @@ from benchmarks.generator import drive
 from benchmarks.peers import Command, Peer
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
+from benchmarks.scenarios import SCENARIOS
 from deploy.cluster.ring import Ring
 
 TREES = ("before", "after")
@@ -43,7 +45,14 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--batch", type=int, default=1, help="messages per call (default: 1)")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=4, help="length of a window (default: 4)")
-    return parser.parse_args(given)
+    loads = [name for name, one in SCENARIOS.items() if one.mode != "idle"]
+    parser.add_argument("--scenario", choices=loads, metavar="NAME", help="a load of `python -m benchmarks`")
+    options = parser.parse_args(given)
+    if options.scenario and any(
+        vars(options)[one] != parser.get_default(one) for one in ("clients", "queues", "batch")
+    ):
+        parser.error("a scenario has its own --clients, --queues and --batch")
+    return options
 
 
 def peer_of(name: str, tree: Path, python: str, flags: Sequence[str]) -> Peer:
@@ -75,6 +84,8 @@ def window(server: Running, options: argparse.Namespace, repetition: int, warm_u
     """Measures one window. Raises LoadFailed, or AssertionError if calls failed."""
     flags = ["-mode=mixed", "-sign", "-size=1024", f"-clients={options.clients}", f"-batch={options.batch}"]
     flags += [f"-queues={options.queues}", f"-warmup={warm_up_s}s", f"-duration={options.seconds}s"]
+    if options.scenario:
+        flags = SCENARIOS[options.scenario].shortened(warm_up_s, options.seconds).flags()
     measured = drive(downloads.load_generator(), server, flags)
     assert not measured.load.errors, measured.load.error_texts
     return measured.sample("pair", server, repetition)

@@ -20,6 +20,7 @@ class Scenario:
     title: str
     mode: str = "mixed"
     clients: int = 64
+    receivers: int = 0
     batch: int = 1
     size: int = _KB
     backlog: int = 0
@@ -39,6 +40,7 @@ class Scenario:
         given = {
             "mode": self.mode,
             "clients": self.clients,
+            "receivers": self.receivers,
             "batch": self.batch,
             "size": self.size,
             "backlog": self.backlog,
@@ -119,6 +121,20 @@ _RATE = Scenario(
 _POLLERS = Scenario(
     name="pollers-1000", title="1,000 idle long pollers", mode="idle", pollers=1000, warm_up_s=3.0, duration_s=15.0
 )
+_LONG_POLLS = Scenario(
+    name="long-polls",
+    title="10 queues, each with 2 senders and 8 long polls",
+    mode="rate",
+    clients=20,
+    receivers=80,
+    queues=10,
+    rate=1_000_000,
+    wait_s=1,
+)
+_FIFO_QUEUES = replace(
+    _LONG_POLLS, name="fifo-queues", title="10 FIFO queues, each with 2 senders and 2 receivers", receivers=20,
+    fifo_groups=101,
+)  # fmt: skip
 _QUICK = [_mixed(16), _mixed(16, 10)]
 _CORE = [
     *(_mixed(clients) for clients in (1, 16, 64)),
@@ -147,7 +163,7 @@ _MATRIX = [
         for groups in (1, 1_000)
     ),
     *(_send(1), _send(10), _receive(1, 50_000), _receive(10, 100_000)),
-    *(_RATE, _POLLERS),
+    *(_RATE, _POLLERS, _LONG_POLLS, _FIFO_QUEUES),
 ]  # fmt: skip
 _ZDMQ = [
     replace(
