@@ -540,7 +540,7 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         why_not_ready=lambda: _why_not_ready(server, stop),
         why_not_accepting=gateway.explain_not_accepting if gateway else None,
         troubles=lambda: server.readiness.troubles,
-        is_shedding=server.readiness.is_shedding,
+        is_shedding=bool if engine.cluster.is_standalone else server.readiness.is_shedding,
         mounts=server.mounts,
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),
         front=mounts.console_url(config, "").removeprefix("/"),

@@ -197,7 +197,7 @@ class Dispatcher:
     async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
         """`caller`: what `check` returned, if the request has passed it. Never raises, except when cancelled."""
         head = index_headers(request.headers) if request.head is None else request.head
-        started_ns = perf_counter_ns()
+        started_ns = perf_counter_ns() - request.waited_ms * 1_000_000
         family, codec = negotiate(request, head, self._is_strict)
         request_id = self.request_ids.next()
         action = code = ""
@@ -230,18 +230,7 @@ class Dispatcher:
                             del given  # The memory for requests counts one copy.
                             await self.admission.wait(permit, size, len(request.body))
                             _, given = await codec.read(request, head)
-                context = Context(
-                    self.engine,
-                    self.access,
-                    self._base_urls,
-                    action,
-                    caller,
-                    head,
-                    request.client,
-                    request,
-                    self._proxies,
-                    permit,
-                )
+                context = self.create_context(request, head, caller, action, permit)
                 if caller.policy:
                     await authorize_request(context, row, given)
                 output = await operation.act(context, given)
@@ -274,6 +263,14 @@ class Dispatcher:
         if self._is_logging_requests:
             _log_request(request, reply, request_id, context)
         return self._with_cors(reply, head) if b"origin" in head else reply
+
+    def create_context(
+        self, request: Request, head: Head, caller: Caller, action: str, permit: Permit | None = None
+    ) -> Context:
+        engine, client = self.engine, request.client
+        return Context(
+            engine, self.access, self._base_urls, action, caller, head, client, request, self._proxies, permit
+        )
 
     def add_view(self, reply: Reply) -> Reply:
         """For a successful call with the header VIEW."""

@@ -12,8 +12,9 @@ batch, since it may wait or fail for reasons of its own. In a cluster every grou
 partition is slow holds up no other. On a busy node, sends also wait for those of later iterations (`commit_delay`).
 
 The checks and rules are those of the dispatcher and the actions. A group that breaks one or must wait, and a receive
-that finds nothing, goes on in the dispatcher call by call. So the texts of errors, and waiting, exist only there, and
-both ways give the same responses (`tests/protocol/test_fast_path.py`).
+that finds nothing, goes on in the dispatcher call by call; on one server, a long poll first stays for a moment
+(`parking`). So the texts of errors, and deadlines, exist only there, and both ways give the same responses
+(`tests/protocol/test_fast_path.py`).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from typing import Any, Protocol
 import msgspec
 
 from cqs import limits
-from cqs.api import urls
+from cqs.api import parking, urls
 from cqs.api.actions import batches, messages, parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.admission import weigh_entries
@@ -37,10 +38,11 @@ from cqs.api.dispatch import Dispatcher
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
+from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.json import JsonCodec
-from cqs.api.request import SLICE_BYTES, VIEW, Head, Reply, Request
+from cqs.api.request import HELD, SLICE_BYTES, VIEW, Head, Reply, Request
 from cqs.auth.credentials import KeysOutdated
-from cqs.errors import CqsError, SqsError
+from cqs.errors import CqsError, QueueDoesNotExist, RequestThrottled, SqsError
 from cqs.identity import Caller
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
@@ -81,6 +83,12 @@ class _Call(msgspec.Struct, gc=False):
     request: Request
     head: Head
     given: Any
+    caller: Caller
+    arrived_ns: int = 0
+    parked_s: float = 0.0
+    """Both are set when it is first parked, the second by the engine's clock."""
+    woken_for: Queue | None = None
+    """It has a wake-up of this queue, and has not used it yet."""
 
 
 class _Group(msgspec.Struct, gc=False):
@@ -114,6 +122,7 @@ class Pipeline:
         self._count = 0
         self._commit_delay = None if self._engine.cluster.is_standalone else CommitDelay(loop.time)
         self._delayed: dict[tuple[str, int, int], _Group] = {}
+        self._parking: Parking[_Call] = Parking(self._engine.waiters, loop, self._resume)
 
     def offer(self, connection: Connection, request: Request, head: Head) -> bool:
         """Whether it takes this POST."""
@@ -140,7 +149,7 @@ class Pipeline:
                 self._loop.call_soon(self._flush)
             group = self._newest[key] = _open_group(operation, caller, given)
             self._groups.append(group)
-        group.calls.append(_Call(connection, request, head, given))
+        group.calls.append(_Call(connection, request, head, given, caller))
         self._count += 1
         if self._count == CALLS_MAX:
             self._flush()
@@ -152,6 +161,7 @@ class Pipeline:
 
     def _serve(self, groups: list[_Group], started_ns: int, delay: CommitDelay | None) -> None:
         sends: list[_Write] = []
+        fifo_sends: list[_Write] = []
         deletes: list[_Write] = []
         for group in groups:
             try:
@@ -166,10 +176,10 @@ class Pipeline:
                     elif queue.settings.is_fifo and not self._engine.cluster.is_standalone:
                         groups += _split_off_rest(group)
                     if group.calls:
-                        self._begin_sends(group, queue, sends, started_ns)
+                        self._begin_sends(group, queue, fifo_sends if queue.settings.is_fifo else sends, started_ns)
             except Exception:  # The dispatcher meets the same error, or waits.
-                _dispatch_each(group)
-        for writes, act in ((sends, self._send), (deletes, self._delete)):
+                self._dispatch_each(group)
+        for writes, act in ((sends, self._send), (fifo_sends, self._send), (deletes, self._delete)):
             if writes:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
 
@@ -218,14 +228,73 @@ class Pipeline:
         return queue
 
     def _begin_receives(self, group: _Group, queue: Queue, started_ns: int) -> None:
-        wish = messages.parse_receive(group.calls[0].given, queue, group.caller, self._create_permit(group))
-        if not receive.is_joinable(self._engine, queue, wish, len(group.calls)):
+        engine, first = self._engine, group.calls[0]
+        wish = messages.parse_receive(first.given, queue, group.caller, self._create_permit(group))
+        if not receive.is_joinable(engine, queue, wish, len(group.calls)):
             raise _NotJoinable
+        is_long = receive.get_wait_ms(queue, wish) >= parking.WAIT_MS_MIN
+        may_park = is_long and engine.tuning.is_local and not engine.waiters.is_draining
+        if may_park and first.woken_for is None and self._parking.is_known_empty(queue):
+            self._park(group, queue, started_ns)
+            return
         for call in group.calls:
             if not call.request.client.is_client_there():
-                _dispatch_each(_split_off(group, call))
+                self._dispatch_each(_split_off(group, call))
         if group.calls:
-            self._start(self._receive(group, queue, wish, started_ns), [group])
+            self._start(self._receive(group, queue, wish, may_park, started_ns), [group])
+
+    def _park(self, group: _Group, queue: Queue, started_ns: int) -> None:
+        now_s = self._engine.clock.monotonic_s()
+        for call in _take_calls(group):
+            call.woken_for = None
+            if HELD in call.head or (call.arrived_ns and self._measure_wait_ns(call) >= parking.PARKED_NS):
+                self._dispatch(call, call.caller)
+                continue
+            if not call.arrived_ns:
+                call.arrived_ns, call.parked_s = started_ns, now_s
+            try:
+                self._parking.park(call, queue, call.caller.account, call.request.client, call.arrived_ns)
+            except RequestThrottled:
+                self._dispatch(call, call.caller)
+
+    def _measure_wait_ns(self, call: _Call) -> int:
+        """The clock of a server for tests may jump ahead, or stand still."""
+        return max(perf_counter_ns() - call.arrived_ns, int((self._engine.clock.monotonic_s() - call.parked_s) * 1e9))
+
+    def _resume(self, receives: list[Parked[_Call]]) -> None:
+        """Polls for those that were woken, in new groups. The others wait on in the dispatcher, or end there."""
+        started_ns = perf_counter_ns()
+        groups: list[tuple[_Group, Queue]] = []
+        newest: dict[tuple[int, int, bytes], _Group] = {}
+        for one in receives:
+            call, queue, waiter = one.call, one.queue, one.waiter
+            call.woken_for = queue if waiter.is_woken else None
+            try:
+                self._dispatcher.create_context(call.request, call.head, call.caller, _RECEIVE.name).confirm(queue)
+                receive.get_current(self._engine, queue)
+            except Exception as error:
+                self._reject(_Group(_RECEIVE, call.caller, [call], 1, is_batch=False), error, started_ns)
+                continue
+            if waiter.is_over:
+                call.given = msgspec.structs.replace(call.given, wait_time_seconds=0)
+            if waiter.is_over or not waiter.is_woken:
+                self._dispatch(call, call.caller)
+                continue
+            group = newest.get(key := (queue.uid, id(call.caller), call.request.body))
+            if group is None or len(group.calls) == group.calls_max:
+                group = newest[key] = _open_group(_RECEIVE, call.caller, call.given)
+                groups.append((group, queue))
+            group.calls.append(call)
+        for group, queue in groups:
+            self._poll_again(group, queue, started_ns)
+
+    def _poll_again(self, group: _Group, queue: Queue, started_ns: int) -> None:
+        try:
+            self._begin_receives(group, receive.get_current(self._engine, queue), started_ns)
+        except QueueDoesNotExist as error:
+            self._reject(group, error, started_ns)
+        except Exception:  # The dispatcher meets the same error, or waits.
+            self._dispatch_each(group)
 
     def _begin_sends(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
         """Adds them to `joined`, or starts them. A request is too small to break the rule for the size of a batch."""
@@ -239,7 +308,7 @@ class Pipeline:
         if not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):
             raise _NotJoinable
         write = _Write(group, (queue, group.caller.sender_id, inputs), permit)
-        if send.is_joinable(engine, queue):
+        if send.is_joinable(engine, queue, is_fifo=queue.settings.is_fifo):
             joined.append(write)
         else:
             self._start_alone(write, queue, self._send([write]), started_ns)
@@ -254,7 +323,7 @@ class Pipeline:
         if part is None:
             raise _NotJoinable
         write = _Write(group, part)
-        if delete.is_joinable(self._engine, queue):
+        if self._engine.tuning.is_local:
             joined.append(write)
         else:
             self._start_alone(write, queue, self._delete([write]), started_ns)
@@ -296,14 +365,23 @@ class Pipeline:
         for group, own in zip(groups, replies, strict=True):
             self._answer(group, own, started_ns)
 
-    async def _receive(self, group: _Group, queue: Queue, wish: receive.ReceiveRequest, started_ns: int) -> None:
+    async def _receive(
+        self, group: _Group, queue: Queue, wish: receive.ReceiveRequest, may_park: bool, started_ns: int
+    ) -> None:
         """Fills the receives in turn, as if they had come one after another."""
         engine, dispatcher, permit = self._engine, self._dispatcher, wish.permit
         assert permit is not None
         replies: list[Reply] = []
+        given = group.calls[0].given
+
+        def park() -> None:
+            self._parking.record_empty(queue)
+            self._park(group, queue, started_ns)
+
         try:
-            shares = await receive.receive_for_all(engine, queue, wish, len(group.calls))
-            found = iter(messages.to_messages(group.calls[0].given, list(chain.from_iterable(shares))))
+            on_empty = park if may_park else None
+            shares = await receive.receive_for_all(engine, queue, wish, len(group.calls), on_empty=on_empty)
+            found = iter(messages.to_messages(given, list(chain.from_iterable(shares))))
             for own in shares:
                 output = list(islice(found, len(own)))
                 release = partial(receive.release, engine, queue, own)
@@ -320,22 +398,47 @@ class Pipeline:
         finally:
             permit.resize(0)
         self._answer(group, replies, started_ns)
-        _dispatch_each(group)
+        if group.calls and may_park and replies:
+            self._poll_again(msgspec.structs.replace(group, calls=_take_calls(group)), queue, started_ns)
+        elif group.calls:
+            self._dispatch_each(group)
 
     def _answer(self, group: _Group, replies: Sequence[Reply], started_ns: int) -> None:
         """Answers the group's first calls."""
-        if replies:
-            self._engine.metrics.calls.record(group.operation.name, "", perf_counter_ns() - started_ns, len(replies))
-            self._dispatcher.pipelined_count += len(replies)
-        for call, reply in zip(_take_calls(group, len(replies)), replies, strict=True):
+        if not replies:
+            return
+        calls, now_ns = _take_calls(group, len(replies)), perf_counter_ns()
+        record, action = self._engine.metrics.calls.record, group.operation.name
+        if calls[0].arrived_ns:
+            for call in calls:
+                record(action, "", now_ns - call.arrived_ns)
+        else:
+            record(action, "", now_ns - started_ns, len(calls))
+        self._dispatcher.pipelined_count += len(calls)
+        for call, reply in zip(calls, replies, strict=True):
             call.connection.answer(self._dispatcher.add_view(reply) if VIEW in call.head else reply)
 
     def _reject(self, group: _Group, error: Exception, started_ns: int) -> None:
         if self._dispatcher.may_pass_on(error, group.operation.name):
             for call in _take_calls(group):
-                call.connection.dispatch(call.request, None)
+                self._dispatch(call, None)
         for call in _take_calls(group):
-            call.connection.answer(self._dispatcher.reject(error, call.request, perf_counter_ns() - started_ns))
+            self._pass_on_wakeup(call)
+            took_ns = perf_counter_ns() - (call.arrived_ns or started_ns)
+            call.connection.answer(self._dispatcher.reject(error, call.request, took_ns))
+
+    def _dispatch_each(self, group: _Group) -> None:
+        for call in _take_calls(group):
+            self._dispatch(call, call.caller)
+
+    def _dispatch(self, call: _Call, caller: Caller | None) -> None:
+        self._pass_on_wakeup(call)
+        waited_ms = call.arrived_ns and self._measure_wait_ns(call) // 1_000_000
+        call.connection.dispatch(msgspec.structs.replace(call.request, given=call.given, waited_ms=waited_ms), caller)
+
+    def _pass_on_wakeup(self, call: _Call) -> None:
+        if call.woken_for is not None:
+            self._engine.coherence.read_path.forward_wakeup(call.woken_for)
 
 
 class _NotJoinable(Exception):
@@ -411,8 +514,3 @@ def _to_delete_outputs(writes: Sequence[_Write], results: Sequence[delete.Errors
 def _take_calls(group: _Group, count: int = CALLS_MAX) -> list[_Call]:
     taken, group.calls = group.calls[:count], group.calls[count:]
     return taken
-
-
-def _dispatch_each(group: _Group) -> None:
-    for call in _take_calls(group):
-        call.connection.dispatch(msgspec.structs.replace(call.request, given=call.given), group.caller)

@@ -78,6 +78,8 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """Whether this connection uses TLS."""
     given: Shape | None = None
     """The body as the input of its JSON action, if the pipeline has decoded it."""
+    waited_ms: int = 0
+    """For how long the pipeline has let this receive wait."""
 
 
 class Rest(Protocol):

@@ -37,6 +37,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Callable
 
 from cqs.cache.ready_shards import ReadyShards
 from cqs.errors import RequestThrottled
@@ -48,7 +49,7 @@ DRAINING_WAIT_MS = 1_000
 class Waiter:
     """One waiting receive: an event that can be set repeatedly, without a task of its own."""
 
-    __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken", "shard")
+    __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken", "on_interrupt", "shard")
 
     def __init__(self, asleep: OrderedDict[Waiter, None], account: str) -> None:
         self._asleep = asleep
@@ -59,11 +60,13 @@ class Waiter:
         """It has a wake-up that it has not looked for yet."""
         self.shard: int | None = None
         """The number of the shard that its last wake-up was for; None = any."""
+        self.on_interrupt: Callable[[Waiter], None] | None = None
+        """Set it to wait without `wait`. It is called once, in the middle of whatever ends the wait."""
 
     @property
     def is_idle(self) -> bool:
-        """It is in `wait`, and nothing has interrupted it."""
-        return self._future is not None and not self._future.done()
+        """It waits, and nothing has interrupted it."""
+        return self.on_interrupt is not None or (self._future is not None and not self._future.done())
 
     async def wait(self, timeout_s: float) -> bool:
         """Waits until woken or ended; False if it timed out instead. Safe to cancel."""
@@ -94,7 +97,10 @@ class Waiter:
 
     def interrupt(self) -> None:
         """Ends its current wait, if it is waiting."""
-        if self._future is not None and not self._future.done():
+        if (call := self.on_interrupt) is not None:
+            self.on_interrupt = None
+            call(self)
+        elif self._future is not None and not self._future.done():
             self._future.set_result(None)
 
 
@@ -229,7 +235,7 @@ class Waiters:
                 f"{plural(self._account_max, 'waits', 'wait')} for messages already."
             )
         self._by_account[account] += 1
-        queue = self._queues.setdefault(queue_uid, _QueueWaiters())
+        queue = self._queues.get(queue_uid) or self._queues.setdefault(queue_uid, _QueueWaiters())
         waiter = Waiter(queue.asleep, account)
         waiter.is_over = self._is_closed
         queue.waiters[waiter] = queue.asleep[waiter] = None

@@ -64,7 +64,7 @@ class Sealing:
         """`everywhere` is needed if there are other data centres."""
         sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere, store.read)
         writes = ("append", "append_all", "move") if self.is_on else ()
-        return _override(store, contract, sealed, ("read", "claim", *writes))
+        return _override(store, contract, sealed, ("read", "claim", "claim_all", *writes))
 
     def wrap_global_store(self, everywhere: GlobalStore, store: Store) -> GlobalStore:
         """What does not decrypt is recorded in the damage of `store`."""
@@ -145,6 +145,12 @@ class _SealedStore:
         return [plain[one.address] for one in await self.store.move(source, target, sealed)]
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        return await self.store.claim(queue, self._hide_digests(wanted), window_ms)
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
+        return await self.store.claim_all([(queue, self._hide_digests(wanted)) for queue, wanted in parts], window_ms)
+
+    def _hide_digests(self, wanted: Sequence[Wanted]) -> Sequence[Wanted]:
         """An id that may be the digest of a body is replaced. That goes on while encryption is off, so that switching
         it does not end the open windows."""
         if self.keys.has_data_keys:
@@ -152,7 +158,7 @@ class _SealedStore:
                 replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
                 for one in wanted
             ]
-        return await self.store.claim(queue, wanted, window_ms)
+        return wanted
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
         stored = await self.read_sealed(queue, addresses)

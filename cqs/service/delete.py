@@ -61,14 +61,9 @@ def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | No
     return (queue, handles, receipts) if is_own else None
 
 
-def is_joinable(engine: Engine, queue: Queue) -> bool:
-    """Whether its deletes may share a commit with those of other queues: they need no fence, and the store is local."""
-    return not queue.settings.is_fifo and engine.tuning.is_local
-
-
 async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
-    """Deletes in one commit; if there are several parts, they must be joinable. Returns for each part the errors of its
-    handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
+    """Deletes in one commit; several parts need a store and a cache of one node. Returns for each part the errors of
+    its handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
     writes: dict[int, tuple[Queue, list[int]]] = {}
@@ -81,7 +76,12 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
             elif receipt.receive_number != POPPED:
                 leased[index] = receipt
         if queue.settings.is_fifo and leased:
-            for index in await _fence(engine, queue, leased):
+            try:
+                expired = await _fence(engine, queue, leased)
+            except CqsError as error:
+                results.append(error)
+                continue
+            for index in expired:
                 errors[index] = ReceiptHandleExpired(handles[index])
                 del leased[index]
         results.append(errors)

@@ -47,14 +47,16 @@ async def receive(
     return shares[0] if shares else []
 
 
+def get_wait_ms(queue: Queue, request: ReceiveRequest) -> int:
+    return queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
+
+
 def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest, count: int) -> bool:
-    """Whether so many equal receives may share a poll, which each repeats if it gets nothing. That is not worth trying
-    while others sleep, since the queue is empty, nor for a single receive if polls cross the network."""
-    if count == 1 and not engine.tuning.is_local:
+    """Whether so many equal receives may share a poll, which each may have to repeat if it gets nothing. If polls cross
+    the network, that is not worth trying for a single receive, nor while others sleep, since the queue is empty."""
+    if not engine.tuning.is_local and (count == 1 or engine.waiters.count(queue.uid)):
         return False
-    return queue.layout is None and not (
-        request.attempt_id or queue.is_single_delivery or engine.waiters.count(queue.uid)
-    )
+    return queue.layout is None and not (request.attempt_id or queue.is_single_delivery)
 
 
 async def receive_for_all(
@@ -66,11 +68,13 @@ async def receive_for_all(
     on_disconnect: OnDisconnect = _ignore_disconnect,
     *,
     may_wait: bool = False,
+    on_empty: Callable[[], None] | None = None,
 ) -> list[list[Delivery]]:
     """Serves so many equal receives, and returns the messages of each that has some. Raises as `receive`.
 
     Several receives must be joinable, and may not wait. Without `may_wait` it polls once if the permit is free. A
-    receive for which it then finds nothing has not been counted, and goes on with `receive`.
+    receive for which it then finds nothing has not been counted, and goes on with `receive`. `on_empty` is then called
+    if a waiter that registers at once will be woken for the next message.
 
     Only a plain queue's receives share a take. Cut into parts, one take would give a FIFO group to two receivers, and a
     pool's zone the turns of others."""
@@ -80,7 +84,7 @@ async def receive_for_all(
         request = replace(request, count_max=each * count) if queue.is_plain else replace(request, turns=count)
         if not engine.tuning.is_local:  # A take from the store goes row by row, so all would wait for the last message.
             request = replace(request, is_cache_only=True)
-    wait_ms = (queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms) if may_wait else 0
+    wait_ms = get_wait_ms(queue, request) if may_wait else 0
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
     permit, size = request.permit, each * count * limits.MESSAGE_SIZE_MAX
@@ -91,10 +95,10 @@ async def receive_for_all(
             await permit.wait(size)
             if not is_still_wanted():
                 return []
-            queue = _get_current(engine, queue)
+            queue = get_current(engine, queue)
         if is_empty:
             polled = Polled([])
-        elif not wait_ms:
+        elif not wait_ms and on_empty is None:
             polled = await poll(engine, queue, request, is_still_wanted)
         else:
             missed = engine.waiters.watch(queue.uid)
@@ -102,9 +106,11 @@ async def receive_for_all(
                 polled = await poll(engine, queue, request, is_still_wanted, will_wait=True)
             finally:
                 has_missed = engine.waiters.unwatch(queue.uid, missed)
-            is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
+            is_empty = polled.is_registered and not has_missed and get_current(engine, queue) == queue
         deliveries = polled.deliveries
         if not deliveries and not may_wait:
+            if is_empty and on_empty is not None:
+                on_empty()
             return []
         if not deliveries and wait_ms:
             wait_ms = engine.waiters.limit_wait_ms(wait_ms)
@@ -148,7 +154,7 @@ def drop_contents(deliveries: list[Delivery]) -> None:
         deliveries[index] = replace(one, message=message, received=replace(one.received, message=message))
 
 
-def _get_current(engine: Engine, queue: Queue) -> Queue:
+def get_current(engine: Engine, queue: Queue) -> Queue:
     """Raises QueueDoesNotExist."""
     current = engine.registry.get(queue.key)
     if current is None or current.uid != queue.uid:
@@ -184,7 +190,7 @@ async def _wait(
                 await permit.wait(size)
             if owes_wakeup and not is_still_wanted():
                 return []
-            current = _get_current(engine, queue)
+            current = get_current(engine, queue)
             if is_empty:
                 polled, is_empty = Polled([]), False
             else:

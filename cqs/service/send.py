@@ -129,9 +129,10 @@ def check(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
     return given if queue.pool is None or engine.tuning.is_strict else _check_for_pool(engine, queue, given)
 
 
-def is_joinable(engine: Engine, queue: Queue) -> bool:
-    """Whether its sends may share a commit with those of other queues: a plain standard queue in a local store."""
-    return queue.is_plain and engine.tuning.is_local
+def is_joinable(engine: Engine, queue: Queue, *, is_fifo: bool = False) -> bool:
+    """Whether its sends may share a commit with those of other standard queues, or of other FIFO queues: it is of that
+    kind, neither a pool nor sharded, and in a local store."""
+    return queue.settings.is_fifo == is_fifo and queue.pool is None and queue.layout is None and engine.tuning.is_local
 
 
 async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
@@ -147,7 +148,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     queue = parts[0][0]
     sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
-        sent = await _append_in_order(engine, queue, messages)
+        sent = await _append_in_order(engine, appends, messages)
     elif queue.pool is not None and not engine.tuning.is_strict:
         sent = await _append_to_pool(engine, queue, messages)
     else:
@@ -214,10 +215,16 @@ async def _send_to_shard(
     return sent[start : start + len(inputs)]
 
 
-async def _append_in_order(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent]:
-    by_group = queue.settings.dedup_scope is DedupScope.GROUP
-    requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
-    claims = await engine.coherence.fifo_path.append(queue, messages, requests, limits.DEDUP_WINDOW_MS)
+async def _append_in_order(
+    engine: Engine, appends: Sequence[tuple[Queue, Sequence[Message]]], messages: Sequence[Message]
+) -> list[Sent]:
+    """`messages`: those of all appends."""
+    parts = []
+    for queue, own in appends:
+        by_group = queue.settings.dedup_scope is DedupScope.GROUP
+        requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in own]
+        parts.append((queue, own, requests))
+    claims = await engine.coherence.fifo_path.append_all(parts, limits.DEDUP_WINDOW_MS)
     return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
 
 

@@ -22,7 +22,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cqs import limits
 from cqs.clock import Clock
@@ -33,17 +33,20 @@ SEQUENCE_MS_SHIFT = 20
 EXPIRED_BATCH_MAX = 256
 
 
-class _Pending:
+class _Pending(Struct):
     """A claim whose append has not been confirmed."""
 
-    __slots__ = ("append_ended", "held", "is_doubtful", "key")
+    key: Key
+    held: Held
+    is_doubtful: bool = False
+    append_ended: asyncio.Event | None = None
+    """Exists while other claims wait for this one."""
 
-    def __init__(self, key: Key, held: Held) -> None:
-        self.key = key
-        self.held = held
-        self.is_doubtful = False
-        self.append_ended = asyncio.Event()
-        """Set when the claim is confirmed, released or in doubt; cleared when its append is retried."""
+    def wake(self) -> None:
+        """Call it when the claim is confirmed, released or in doubt."""
+        if self.append_ended is not None:
+            self.append_ended.set()
+            self.append_ended = None
 
 
 class Claims:
@@ -66,21 +69,24 @@ class Claims:
     def __len__(self) -> int:
         return len(self._confirmed) + len(self._pending)
 
-    async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        """See `MessageStore.claim`. Raises what `find_stored` raises, having claimed nothing."""
-        while (blocker := self._blocker(queue.storage_id, wanted)) is not None:
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
+        """See `LocalStore.claim_all`. Raises what `find_stored` raises, having claimed nothing."""
+        while (blocker := self._blocker(parts)) is not None:
             if blocker.is_doubtful:
                 await self._resolve(blocker)
             else:
+                blocker.append_ended = blocker.append_ended or asyncio.Event()
                 await blocker.append_ended.wait()
         expires_ms = self._now_ms() + window_ms
-        return [self._claim_one(queue, wish, expires_ms) for wish in wanted]
+        return [[self._claim_one(queue, wish, expires_ms) for wish in wanted] for queue, wanted in parts]
 
-    def _blocker(self, storage_id: int, wanted: Sequence[Wanted]) -> _Pending | None:
-        for wish in wanted:
-            pending = self._pending.get((storage_id, wish.scope, wish.dedup_id)) if wish.dedup_id else None
-            if pending is not None and pending.held.address != wish.address:
-                return pending
+    def _blocker(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]]) -> _Pending | None:
+        for queue, wanted in parts if self._pending else ():
+            storage_id = queue.storage_id
+            for wish in wanted:
+                pending = self._pending.get((storage_id, wish.scope, wish.dedup_id)) if wish.dedup_id else None
+                if pending is not None and pending.held.address != wish.address:
+                    return pending
         return None
 
     async def _resolve(self, pending: _Pending) -> None:
@@ -119,7 +125,6 @@ class Claims:
         for pending in found:
             if pending is not None:
                 pending.is_doubtful = False
-                pending.append_ended.clear()
         return [(pending.key, pending.held) for pending in found if pending is not None]
 
     def confirm(self, addresses: Iterable[int]) -> None:
@@ -131,7 +136,7 @@ class Claims:
                 del self._pending[pending.key]
                 self._confirmed[pending.key] = pending.held
                 self._oldest.append((pending.key, pending.held))
-                pending.append_ended.set()
+                pending.wake()
 
     def doubt(self, addresses: Iterable[int]) -> None:
         """It is unknown whether the messages are stored: the next caller that wants the id asks the store."""
@@ -139,7 +144,7 @@ class Claims:
             pending = self._pending_by_address.get(address)
             if pending is not None:
                 pending.is_doubtful = True
-                pending.append_ended.set()
+                pending.wake()
 
     def release(self, addresses: Iterable[int]) -> None:
         """Nothing was stored: the ids are free. Ignores addresses that are not pending."""
@@ -147,7 +152,7 @@ class Claims:
             pending = self._pending_by_address.pop(address, None)
             if pending is not None:
                 del self._pending[pending.key]
-                pending.append_ended.set()
+                pending.wake()
 
     def release_all(self) -> None:
         """Called when the store closes, so that nobody waits forever."""

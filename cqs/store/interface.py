@@ -355,7 +355,10 @@ class LocalStore(Store, Protocol):
     """A store of one node, where one commit can hold the writes of many queues. They succeed or fail together."""
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        """As `append`, for standard queues."""
+        """As `append`, for standard queues or for FIFO queues."""
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
+        """As `claim`. It holds no id while it waits for another, so parts may repeat a queue and its ids."""
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
         """As `delete`."""

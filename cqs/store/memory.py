@@ -107,9 +107,12 @@ class MemoryStore:
                 self._highest = max(self._highest, message.address)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        return (await self.claim_all([(queue, wanted)], window_ms))[0]
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
         self._check_open()
         self._claims.pop_expired()
-        return await self._claims.claim(queue, wanted, window_ms)
+        return await self._claims.claim_all(parts, window_ms)
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._check_open()

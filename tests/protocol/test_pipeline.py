@@ -12,7 +12,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs import limits
-from cqs.api import pipeline
+from cqs.api import parking, pipeline
 from cqs.api.admission import ANSWERS_BYTES_MIN, CALLS_BYTES
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
@@ -26,7 +26,7 @@ from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
 from tests.engine import make_bench, spy_on_commits, until
-from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
+from tests.protocol.world import BASE, code_of, eventually, headers_of, json_request, make_world
 
 
 class Connection:
@@ -408,6 +408,125 @@ async def test_fifo_sends_share_a_write_keep_their_order_and_are_deduplicated():
     assert again == a and a["SequenceNumber"] < b["SequenceNumber"] < c["SequenceNumber"]
     assert len(site.list_events("sent")) == 1 and not any(one.task for one in sends)
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
+
+
+async def open_two_fifos():
+    site = await Site().open()
+    return site, [await site.bench.create(name, is_content_dedup=True) for name in ("a.fifo", "b.fifo")]
+
+
+async def test_fifo_queues_share_their_writes_and_keep_their_own_ids():
+    site, fifos = await open_two_fifos()
+    sends = [site.send(queue.name, body, MessageGroupId="g") for queue in fifos for body in "xy"]
+    again = site.offer("SendMessageBatch", "a.fifo", Entries=[{"Id": "x", "MessageBody": "x", "MessageGroupId": "g"}])
+
+    assert await list_codes([*sends, again]) == [""] * 5
+    assert again.output["Successful"][0]["MessageId"] == sends[0].output["MessageId"]
+    held = [(queue, one) for queue in fifos for one in await site.bench.receive(queue, count_max=10)]
+    assert [one.message.message_id for _, one in held] == [one.output["MessageId"] for one in sends]
+    deletes = [site.offer("DeleteMessage", queue.name, ReceiptHandle=one.handle) for queue, one in held]
+    assert await list_codes(deletes) == [""] * 4
+    assert (site.appends.await_count, site.deletes.await_count) == (1, 1)
+
+
+@pytest.mark.parametrize("error", [StoreUnavailable("full"), OutcomeUnknown("died")])
+async def test_a_failed_write_of_several_fifo_queues_frees_all_their_ids(error):
+    site, fifos = await open_two_fifos()
+    for site.appends.side_effect, code in ((error, "ServiceUnavailable"), (None, "")):
+        assert await list_codes([site.send(queue.name, MessageGroupId="g") for queue in fifos]) == [code] * 2
+
+    assert [len(await site.bench.stored(queue)) for queue in fifos] == [1, 1]
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    monkeypatch.setattr(parking, "PARKED_NS", 10**15)
+
+
+async def park(site, count, name="q0", **members):
+    waiters = site.bench.engine.waiters
+    total = len(waiters) + count
+    polls = [site.offer("ReceiveMessage", name, WaitTimeSeconds=20, **members) for _ in range(count)]
+    await until(lambda: len(waiters) == total and waiters.is_idle())
+    return polls
+
+
+async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share_one(patient):
+    site = await Site().open()
+    polls = await park(site, 2)
+    takes = site.bench.cache.take = mock.AsyncMock(wraps=site.bench.cache.take)
+    polls += await park(site, 2)
+
+    await list_codes([*(site.send("q0", body) for body in "abc"), *polls[:3]])
+
+    assert [one.bodies for one in polls[:3]] == [["a"], ["b"], ["c"]]
+    assert takes.await_count == len(site.bench.engine.waiters) == 1 and not any(one.task for one in polls)
+    assert site.dispatcher.admission.answers.free == site.dispatcher.admission.answers.capacity
+
+
+async def test_a_woken_poll_that_gets_nothing_is_woken_again(patient):
+    site = await open_fifo()
+    first, second = await park(site, 2, "q.fifo")
+    await list_codes([*(site.send("q.fifo", body, MessageGroupId="g") for body in "ab"), first])
+
+    site.offer("DeleteMessage", "q.fifo", ReceiptHandle=first.output["Messages"][0]["ReceiptHandle"])
+
+    await list_codes([second])
+    assert (first.bodies, second.bodies) == (["a"], ["b"])
+
+
+async def test_a_parked_poll_that_has_lost_its_rights_passes_its_wakeup_on(patient):
+    access = OpenAccess()
+    site = await Site().open(access)
+    polls = await park(site, 2)
+    errors = [AccessDenied("No.")]
+
+    def renew(caller):
+        if errors:
+            raise errors.pop()
+        return caller
+
+    access.renewed = renew
+    site.send("q0")
+
+    assert await list_codes(polls) == ["AccessDenied", ""]
+    assert polls[1].bodies == ["x"]
+
+
+async def test_parked_polls_end_with_their_queue_and_with_a_drain(patient):
+    site = await Site().open()
+    deleted, drained = await park(site, 1), await park(site, 1, "q1")
+
+    await queues.delete(site.bench.engine, site.queues[0])
+    assert await list_codes(deleted) == ["AWS.SimpleQueueService.NonExistentQueue"]
+    site.bench.engine.waiters.drain()
+    assert await list_codes(drained) == [""]
+    assert not site.bench.engine.waiters
+
+
+async def test_a_parked_poll_ends_when_the_clock_is_moved_past_its_wait():
+    site = await Site().open()
+    polls = await park(site, 2)
+
+    site.bench.clock.advance_ms(21_000)
+    site.bench.engine.waiters.wake_all(site.queues[0].uid)
+
+    assert await list_codes(polls) == ["", ""]
+
+
+async def test_the_dispatcher_waits_for_what_is_left_of_a_parked_poll(monkeypatch):
+    site, now_ns = await Site().open(), 1
+    for module in (parking, pipeline):
+        monkeypatch.setattr(module, "perf_counter_ns", lambda: now_ns)
+    limit = site.bench.engine.waiters.limit_wait_ms = mock.Mock(side_effect=int)
+    (poll,) = await park(site, 1)
+
+    now_ns += 500_000_000
+    await eventually(lambda: limit.called)
+
+    limit.assert_called_once_with(19_500)
+    await list_codes([site.send("q0"), poll])
+    assert poll.bodies == ["x"]
 
 
 async def test_fifo_receives_store_their_leases_together_and_never_share_a_group():

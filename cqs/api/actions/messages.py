@@ -90,9 +90,9 @@ async def receive_message(
     wish = parse_receive(request, queue, context.caller, context.permit, is_pop)
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
-    if HELD in context.head:  # The client's timeout has been running.
-        wait_ms = queue.settings.receive_wait_ms if wish.wait_ms is None else wish.wait_ms
-        wish = msgspec.structs.replace(wish, wait_ms=max(0, wait_ms - read_held_ms(context.head)))
+    if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
+        left_ms = receive.get_wait_ms(queue, wish) - read_held_ms(context.head) - context.request.waited_ms
+        wish = msgspec.structs.replace(wish, wait_ms=max(0, left_ms))
     try:
         deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     except StoreBehind as error:

@@ -183,4 +183,5 @@ def _mark_held(request: Request, held_ms: int) -> Request:
         return request
     value = b"%d" % held_ms
     headers = [*(one for one in request.headers if one[0].lower() != HELD), (HELD, value)] if request.headers else []
-    return msgspec.structs.replace(request, headers=headers, head=request.head and {**request.head, HELD: value})
+    head = request.head and {**request.head, HELD: value}
+    return msgspec.structs.replace(request, headers=headers, head=head, waited_ms=0)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
+from typing import cast
 
 import msgspec
 
@@ -25,7 +26,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Claim, Store, Wanted
+from cqs.store.interface import Claim, LocalStore, Store, Wanted
 from cqs.store.scans import StoreScans
 
 
@@ -47,10 +48,16 @@ class FifoPath:
     write_path: WritePath
     originals: Originals
 
-    async def append(
+    def append(
         self, queue: Queue, messages: Sequence[Message], requests: Sequence[Wanted], window_ms: int
+    ) -> Awaitable[list[Claim]]:
+        """`append_all` with one part."""
+        return self.append_all([(queue, messages, requests)], window_ms)
+
+    async def append_all(
+        self, parts: Sequence[tuple[Queue, Sequence[Message], Sequence[Wanted]]], window_ms: int
     ) -> list[Claim]:
-        """As `WritePath.append`, but claims each message's deduplication id, which also assigns its sequence
+        """As `WritePath.append_all`, but claims each message's deduplication id, which also assigns its sequence
         number, and adds those that are no duplicates. A message sent after this returns never overtakes them:
 
             node A                                     store           node B
@@ -64,33 +71,49 @@ class FifoPath:
 
         Only the first sends of an outage wait. Messages that two senders send concurrently have no order.
         """
-        self._check_fifo_cache(queue)
-        await self.cross_dc.check_fifo_sender(queue)
-        shard = shard_of(queue)
-        if not self.write_path.is_active(queue):
-            await self.write_path.activate(queue)
-        claims = await self.store.claim(queue, requests, window_ms)
-        fresh = [
-            msgspec.structs.replace(message, sequence=claim.sequence)
-            for message, claim in zip(messages, claims, strict=True)
-            if claim.is_new
-        ]
-        if fresh and queue.settings.delay_ms and window_ms:  # An import has no window, and brings its own times.
-            fresh = self._date_by_sequence(fresh, queue.settings.delay_ms)
-        if fresh:
-            epoch = self.epochs.observe(shard)
-            await self._append_claimed(queue, fresh)
-            await self.write_path.publish([(queue, fresh)], [epoch])
-        duplicates = [claim.address for claim in claims if not claim.is_new]
-        if duplicates:
-            with after_a_write(STORED) if fresh else nullcontext():
+        for queue, _, _ in parts:
+            if self.cluster.router is not None or not self.cluster.is_standalone:
+                self._check_fifo_cache(queue)
+                await self.cross_dc.check_fifo_sender(queue)
+            if not self.write_path.is_active(queue):
+                await self.write_path.activate(queue)
+        wanted = [(queue, requests) for queue, _, requests in parts]
+        if len(parts) == 1:
+            claims = [await self.store.claim(*wanted[0], window_ms)]
+        else:
+            claims = await cast(LocalStore, self.store).claim_all(wanted, window_ms)
+        appends, repeats = [], []
+        for (queue, messages, _), own in zip(parts, claims, strict=True):
+            fresh = [
+                msgspec.structs.replace(message, sequence=claim.sequence)
+                for message, claim in zip(messages, own, strict=True)
+                if claim.is_new
+            ]
+            if fresh and queue.settings.delay_ms and window_ms:  # An import has no window, and brings its own times.
+                fresh = self._date_by_sequence(fresh, queue.settings.delay_ms)
+            if fresh:
+                appends.append((queue, fresh))
+            if len(fresh) < len(own):
+                repeats.append((queue, [claim.address for claim in own if not claim.is_new]))
+        if appends:
+            epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in appends]
+            await self._append_claimed(appends)
+            await self.write_path.publish(appends, epochs)
+        for queue, duplicates in repeats:
+            with after_a_write(STORED) if appends else nullcontext():
                 await self.originals.complete(queue, duplicates)
             self.listener.deduplicated(queue, duplicates)
+        if not self.cluster.is_standalone:
+            for (queue, _), own in zip(wanted, claims, strict=True):
+                await self._wait_for_mark(queue, own)
+        return [claim for own in claims for claim in own]
+
+    async def _wait_for_mark(self, queue: Queue, claims: Sequence[Claim]) -> None:
+        shard = shard_of(queue)
         with after_a_write(STORED):
             if shard not in self.marks.own and self.dirty.has_any(shard, [claim.address for claim in claims]):
                 await self.marks.publish(shard)
             await self.marks.wait_until_visible(shard)
-        return claims
 
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
         """Delays must end in the order of the messages, whichever node's clock is behind. A sequence number holds a
@@ -114,25 +137,32 @@ class FifoPath:
                 f"This node can't reach the cache of {queue.name}. Send again, if possible through another node."
             )
 
-    async def _append_claimed(self, queue: Queue, messages: Sequence[Message]) -> None:
+    async def _append_claimed(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         """Appends, or releases the claims, so that no retry is answered with a message that does not exist. A message
         that may exist in only one data centre keeps its claim: the retry stores it again (`Originals.complete`). If
         this node was suspended before it claimed, the home may have moved, and granted the same claims to a retry."""
-        addresses = [message.address for message in messages]
         try:
-            await self.cross_dc.check_fifo_sender(queue)
-            await self.store.append(queue, messages)
+            if len(parts) == 1:
+                await self.cross_dc.check_fifo_sender(parts[0][0])
+                await self.store.append(*parts[0])
+            else:
+                await cast(LocalStore, self.store).append_all(parts)
         except (StoreUnavailable, ServiceUnavailable):
-            await self.store.release(queue, addresses)
+            await self._release(parts)
             raise
-        except asyncio.CancelledError:
-            self.write_path.record_in_doubt(queue, addresses)
-            raise
-        except OutcomeUnknown:
-            self.write_path.record_in_doubt(queue, addresses)
-            stored = await self.entries.filter_intact(queue, addresses)
-            if len(await self.scans.filter_confirmed(queue, stored)) < len(addresses):
-                await self.store.release(queue, addresses)
+        except (OutcomeUnknown, asyncio.CancelledError) as error:
+            for queue, messages in parts:
+                self.write_path.record_in_doubt(queue, [message.address for message in messages])
+            if isinstance(error, asyncio.CancelledError):
                 raise
+            for queue, messages in parts:
+                stored = await self.entries.filter_intact(queue, [message.address for message in messages])
+                if len(await self.scans.filter_confirmed(queue, stored)) < len(messages):
+                    await self._release(parts)
+                    raise
             if not self.store.reads_confirm:
                 raise
+
+    async def _release(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        for queue, messages in parts:
+            await self.store.release(queue, [message.address for message in messages])

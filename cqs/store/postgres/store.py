@@ -216,22 +216,23 @@ class PostgresStore(PostgresCatalog):
         return 0 if key is None else ids.pack(key + 1, 0) - 1
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        if queue.settings.is_fifo:
-            await self._append_claimed(queue, messages, [message.address for message in messages])
-        else:
-            await self.append_all([(queue, messages)])
+        await self.append_all([(queue, messages)])
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        if parts and parts[0][0].settings.is_fifo:
+            await self._append_claimed(parts, [one.address for _, messages in parts for one in messages])
+            return
         found = [row for queue, messages in parts for row in encode(queue.storage_id, messages)]
         await self._submit(Append(found), _weigh(found))
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
-        await self._append_claimed(queue, (), addresses)
+        await self._append_claimed((), addresses)
 
-    async def _append_claimed(self, queue: Queue, messages: Sequence[Message], addresses: Sequence[int]) -> None:
+    async def _append_claimed(self, parts: Sequence[tuple[Queue, Sequence[Message]]], addresses: Sequence[int]) -> None:
         try:
-            found = encode(queue.storage_id, messages)
-            job = Append(found, self._claims.pending(addresses), _find_last_sequence(queue, messages))
+            found = [row for queue, messages in parts for row in encode(queue.storage_id, messages)]
+            sequence = max([_find_last_sequence(*part) for part in parts], default=0)
+            job = Append(found, self._claims.pending(addresses), sequence)
             await self._submit(job, _weigh(found) + _ROW_WEIGHT)
         except BaseException:
             self._claims.doubt(addresses)
@@ -239,10 +240,14 @@ class PostgresStore(PostgresCatalog):
         self._claims.confirm(addresses)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        return (await self.claim_all([(queue, wanted)], window_ms))[0]
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
         await self._has_claims.wait()
         self._check()
-        self._claims.raise_sequence(queue.shard_uid, self._sequence_floor)
-        return await self._claims.claim(queue, wanted, window_ms)
+        for queue, _ in parts:
+            self._claims.raise_sequence(queue.shard_uid, self._sequence_floor)
+        return await self._claims.claim_all(parts, window_ms)
 
     async def release(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._claims.doubt(addresses)

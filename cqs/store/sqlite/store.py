@@ -130,16 +130,15 @@ class SqliteStore:
         return await self.executors.read(reader.highest_address)
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        if not queue.settings.is_fifo:
-            await self.append_all([(queue, messages)])
-            return
-        weight = self._prepare_append(messages)
-        await self._append_claimed(queue.storage_id, messages, [message.address for message in messages], weight)
+        await self.append_all([(queue, messages)])
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        commits = self.executors.commits
-        job = Append([(queue.storage_id, messages) for queue, messages in parts])
-        await commits.submit(job, sum([self._prepare_append(messages) for _, messages in parts]))
+        by_id = [(queue.storage_id, messages) for queue, messages in parts]
+        weight = sum([self._prepare_append(messages) for _, messages in parts])
+        if parts and parts[0][0].settings.is_fifo:
+            await self._append_claimed(by_id, [one.address for _, messages in parts for one in messages], weight)
+        else:
+            await self.executors.commits.submit(Append(by_id), weight)
 
     def _prepare_append(self, messages: Sequence[Message]) -> int:
         """Forgets which queues were empty at the start. Returns the weight of the messages."""
@@ -150,13 +149,13 @@ class SqliteStore:
         return weight
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
-        await self._append_claimed(queue.storage_id, (), addresses, _ROW_WEIGHT * len(addresses))
+        await self._append_claimed((), addresses, _ROW_WEIGHT * len(addresses))
 
     async def _append_claimed(
-        self, storage_id: int, messages: Sequence[Message], addresses: Sequence[int], weight: int
+        self, parts: Sequence[tuple[int, Sequence[Message]]], addresses: Sequence[int], weight: int
     ) -> None:
         try:
-            job = Append([(storage_id, messages)], self._claims.pending(addresses))
+            job = Append(parts, self._claims.pending(addresses))
             await self.executors.commits.submit(job, weight)
         except BaseException:
             self._claims.doubt(addresses)
@@ -164,11 +163,14 @@ class SqliteStore:
         self._claims.confirm(addresses)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        return (await self.claim_all([(queue, wanted)], window_ms))[0]
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
         commits = self.executors.commits
         expired = self._claims.pop_expired()
         if expired.addresses:
             commits.post(Work(partial(dedup.forget, expired)))
-        return await self._claims.claim(queue, wanted, window_ms)
+        return await self._claims.claim_all(parts, window_ms)
 
     async def release(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._claims.doubt(addresses)

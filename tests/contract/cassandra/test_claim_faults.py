@@ -118,7 +118,7 @@ class Race:
             pairs = zip(messages, claims, strict=True)
             if new := [msgspec.structs.replace(one, sequence=claim.sequence) for one, claim in pairs if claim.is_new]:
                 self._appended |= {one.address: one.dedup_id for one in new}
-                await FifoPath._append_claimed(build_fifo_path(store), self._queue, new)
+                await build_fifo_path(store)._append_claimed([(self._queue, new)])
         except (StoreUnavailable, OutcomeUnknown):
             return False
         for name, claim in zip(names, claims, strict=True):
@@ -149,15 +149,17 @@ class Race:
                 assert sequences[first] < sequences[second], f"seed {self._seed}: {second} overtook {first}"
 
 
-def build_fifo_path(store: CassandraStore) -> SimpleNamespace:
+def build_fifo_path(store: CassandraStore) -> FifoPath:
     """As much of a `FifoPath` as an append needs."""
-    return SimpleNamespace(
+    path = FifoPath.__new__(FifoPath)
+    vars(path).update(
         store=store,
         cross_dc=SimpleNamespace(check_fifo_sender=AsyncMock()),
         entries=SimpleNamespace(filter_intact=store.filter_stored),
         scans=SimpleNamespace(filter_confirmed=store.takeovers.certain),
         write_path=Mock(),
     )
+    return path
 
 
 async def play(store: CassandraStore, seeds) -> Counter[str]:

@@ -12,7 +12,7 @@ from cqs.message import Message
 from cqs.queue import DedupScope, Queue
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
-from tests.contract.store.home import WINDOW_MS, Home, Maker, Store, moved, purged
+from tests.contract.store.home import WINDOW_MS, Home, Maker, Store, held, moved, purged
 
 
 async def send(store: Store, queue: Queue, make: Maker, dedup_id: str, group: str = "g") -> tuple[Claim, Message]:
@@ -237,3 +237,33 @@ class ClaimContract:
         reopened = await home.reopen(store)
 
         assert (await send(reopened, fifo, make, "e"))[0].sequence > before.sequence
+
+
+class LocalClaimContract(ClaimContract):
+    """Also the claims and appends of several queues at once, which a `LocalStore` has."""
+
+    async def test_one_append_keeps_the_messages_and_ids_of_several_queues(self, home, store, fifo, make) -> None:
+        parts = [(queue, make.message(group="g")) for queue in (fifo, await store.create(make.fifo("other.fifo")))]
+        wanted = [(queue, [Wanted("", "d", one.address)]) for queue, one in parts]
+        claims = [claim for (claim,) in await store.claim_all(wanted, WINDOW_MS)]
+        sent = list(zip(parts, claims, strict=True))
+        await store.append_all(
+            [(q, [msgspec.structs.replace(one, sequence=claim.sequence)]) for (q, one), claim in sent]
+        )
+
+        reopened = await home.reopen(store)
+
+        for (queue, one), claim in sent:
+            assert (await send(reopened, queue, make, "d"))[0] == Claim(one.address, claim.sequence, False)
+            assert await held(reopened, queue) == [one.address]
+
+    async def test_a_claim_of_several_queues_holds_no_id_while_it_waits(self, store, fifo, make) -> None:
+        other, pending = await store.create(make.fifo("other.fifo")), make.wanted("d")
+        await store.claim(other, [pending], WINDOW_MS)
+        both = asyncio.create_task(store.claim_all([(queue, [make.wanted("d")]) for queue in (fifo, other)], WINDOW_MS))
+        assert await parked(both)
+
+        assert (await send(store, fifo, make, "d"))[0].is_new
+        await store.release(other, [pending.address])
+
+        assert [claim.is_new for (claim,) in await both] == [False, True]

@@ -8,7 +8,7 @@ import pytest
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
 from tests.contract.store.catalog_suite import CatalogContract
-from tests.contract.store.dedup_suite import ClaimContract
+from tests.contract.store.dedup_suite import LocalClaimContract
 from tests.contract.store.home import Store
 from tests.contract.store.leases_suite import LeaseContract, MoveContract
 from tests.contract.store.shards_suite import ShardContract
@@ -36,7 +36,7 @@ class MemoryHome:
 
 
 class TestMemoryStore(
-    StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract, ShardContract, TopicContract
+    StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract, TopicContract
 ):
     @pytest.fixture
     def home(self, clock: ManualClock) -> MemoryHome:

@@ -22,7 +22,7 @@ async def nothing(_: int, __: Sequence[int]) -> set[int]:
 async def is_new(claims: Claims, dedup_id: str, address: int) -> bool:
     """Sends one message, and forgets what has expired, like a store."""
     claims.pop_expired()
-    (claim,) = await claims.claim(QUEUE, [Wanted("", dedup_id, address)], WINDOW_MS)
+    ((claim,),) = await claims.claim_all([(QUEUE, [Wanted("", dedup_id, address)])], WINDOW_MS)
     claims.confirm([address])
     return claim.is_new
 

@@ -1,0 +1,98 @@
+"""Keeps the pipeline's long polls for the first moments of their wait, which on a busy queue is all of it.
+
+    finds its queue empty ──► parked ─┬─ woken ─────────────────► polls again, with the others that were woken
+                                      └─ ended, or PARKED_NS old ─► goes on in the dispatcher
+
+A parked receive is a waiter like any other (`cqs.cache.long_poll`), without a coroutine or a timer of its own. It
+leaves before the shortest wait is over, so deadlines and empty answers are left to `cqs.service.receive`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from time import perf_counter_ns
+from typing import Generic, TypeVar
+
+import msgspec
+
+from cqs.api.request import Client
+from cqs.cache.long_poll import Waiter, Waiters
+from cqs.queue import Queue
+
+PARKED_NS = 400_000_000
+"""Counted from the arrival of a receive."""
+SWEEP_S = 0.05
+WAIT_MS_MIN = 1_000
+"""A receive with a shorter wait is not parked."""
+
+T = TypeVar("T")
+
+
+class Parked(msgspec.Struct, Generic[T]):
+    """A receive, and the queue as it was when it began to wait."""
+
+    call: T
+    queue: Queue
+    client: Client
+    arrived_ns: int
+    waiter: Waiter
+
+
+class Parking(Generic[T]):
+    """Belongs to one event loop. Only for a cache in this process, which reserves no waiters."""
+
+    def __init__(
+        self, waiters: Waiters, loop: asyncio.AbstractEventLoop, resume: Callable[[list[Parked[T]]], None]
+    ) -> None:
+        """`resume` gets the receives that have left. It must use their wake-ups, or pass them on."""
+        self._waiters, self._loop, self._resume = waiters, loop, resume
+        self._parked: dict[Waiter, Parked[T]] = {}
+        self._leaving: list[Parked[T]] = []
+        self._empty_ns: dict[int, int] = {}
+        """By uid: when a poll last found the queue empty. Kept for PARKED_NS."""
+        self._is_sweep_due = False
+
+    def record_empty(self, queue: Queue) -> None:
+        self._empty_ns[queue.uid] = perf_counter_ns()
+        self._schedule_sweep()
+
+    def is_known_empty(self, queue: Queue) -> bool:
+        """Whether a new receive may be parked without a poll: each message that came since the queue was empty has
+        woken another waiter, and there are still some asleep."""
+        return queue.uid in self._empty_ns and self._waiters.has_idle(queue.uid)
+
+    def park(self, call: T, queue: Queue, account: str, client: Client, arrived_ns: int) -> None:
+        """Call it in the step in which the queue is recorded or known as empty. Raises as `Waiters.register`."""
+        waiter = self._waiters.register(queue.uid, account)
+        self._parked[waiter] = Parked(call, queue, client, arrived_ns, waiter)
+        waiter.on_interrupt = self._unpark_soon
+        client.when_gone(waiter.end)
+        if waiter.is_over:
+            waiter.interrupt()
+
+    def _unpark_soon(self, waiter: Waiter) -> None:
+        if not self._leaving:
+            self._loop.call_soon(self._unpark)
+        self._leaving.append(self._parked.pop(waiter))
+
+    def _unpark(self) -> None:
+        leaving, self._leaving = self._leaving, []
+        for one in leaving:
+            one.client.when_gone(None)
+            self._waiters.leave(one.queue.uid, one.waiter)
+        self._resume(leaving)
+
+    def _schedule_sweep(self) -> None:
+        if not self._is_sweep_due:
+            self._is_sweep_due = True
+            self._loop.call_later(SWEEP_S, self._sweep)
+
+    def _sweep(self) -> None:
+        self._is_sweep_due = False
+        oldest_ns = perf_counter_ns() - PARKED_NS
+        self._empty_ns = {uid: at_ns for uid, at_ns in self._empty_ns.items() if at_ns > oldest_ns}
+        for waiter in [one.waiter for one in self._parked.values() if one.arrived_ns <= oldest_ns]:
+            waiter.interrupt()
+        if self._parked or self._empty_ns:
+            self._schedule_sweep()
