@@ -7,12 +7,11 @@ import structlog
 
 from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
-from cqs.api.actions.tags import authorize_tags
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_policy
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, MissingParameter
-from cqs.options.table import ATTRIBUTES, DELIVERY, FIFO_SWITCHES
+from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.queue import Queue, QueueName, Redrive
 from cqs.service import counts as counting
 from cqs.service import queues
@@ -45,8 +44,6 @@ async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQ
         planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
         context.access.authorize(context.caller, context.action, planned)
         await _authorize_changes(context, planned, changes)
-        # Its creator chooses a queue's first settings, as workers do for a pool, but may not give up redelivery.
-        authorize_tags(context, planned, {DELIVERY.name}.intersection(request.tags or ()))
     queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 

@@ -31,12 +31,20 @@ async def purge(world, user, **key):
 
 
 @both_modes
+async def test_a_creator_chooses_the_first_tags_but_changes_none(mode):
+    shop = await Shop.make(mode)
+    await shop.restrict(allow(["sqs:CreateQueue", "sqs:ListQueueTags"]))
+    for name, tags in (("new", SINGLE), (URL.rpartition("/")[2], {})):
+        url = members(await shop.world.call("shop", "CreateQueue", QueueName=name, tags=SINGLE))["QueueUrl"]
+        assert members(await shop.world.call("shop", "ListQueueTags", QueueUrl=url)).get("Tags", {}) == tags
+
+
+@both_modes
 async def test_a_tag_that_is_a_setting_needs_the_right_to_set_attributes(mode):
     shop = await Shop.make(mode)
     calls = {
         "TagQueue": {"QueueUrl": URL, "Tags": {"cqs:expired": "dead-letter"}},
         "UntagQueue": {"QueueUrl": URL, "TagKeys": ["cqs:expired"]},
-        "CreateQueue": {"QueueName": "new", "tags": SINGLE},
     }
     for action, given in calls.items():
         await shop.restrict(allow([f"sqs:{action}", "sqs:TagQueue"]))
