@@ -64,6 +64,12 @@ class Cipher:
         key = self.try_decrypt(record, owner)
         return key is not None and self.is_current(record) and _read_nonce(record) == _derive_nonce(key)
 
+    def encrypt_again(self, record: bytes, owner: str) -> bytes:
+        """With the same master key as before; unchanged if it can't be decrypted."""
+        if (plain := self.try_decrypt(record, owner)) is None:
+            return record
+        return Cipher([key for key in self._keys if _key_id(key) == record[1 : 1 + _ID_BYTES]]).encrypt(plain, owner)
+
     def _encrypt(self, plain: bytes, owner: str, nonce: bytes) -> bytes:
         head = _FORMAT + self._current + nonce
         return head + self._ciphers[self._current].encrypt(nonce, plain, _associated_data(head, owner))

@@ -238,6 +238,16 @@ class KeyRing:
         return SealingKeys((master.generate_key(KEY_BYTES, _SEALING_KEY), *self.stored.sealing_keys.wrapped))
 
 
+def retire_keys(master: Cipher, stored: Identities) -> list[Record]:
+    """The records with which these keys only decrypt. For a restore: another master key may have wrapped them since
+    the backup was made."""
+    new = {key.record: master.encrypt_again(*key) for key in list_data_keys(stored) + list_sealing_keys(stored)}
+    records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys]
+    if wrapped := stored.sealing_keys.wrapped:
+        records.append(SealingKeys(tuple(new[one] for one in wrapped)))
+    return records
+
+
 def list_data_keys(stored: Identities) -> list[Wrapped]:
     """The oldest first."""
     keys = sorted(stored.data_keys, key=lambda key: (key.created_ms, key.key_id))

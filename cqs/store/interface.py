@@ -21,6 +21,7 @@ from cqs.identity import Identities
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.damage import Damage
+from cqs.store.identity import Record
 from cqs.store.repair_status import RepairStatus
 from cqs.topic import Topic, TopicName
 
@@ -310,10 +311,17 @@ class Backups(Protocol):
         """Replaces the file, atomically, by a verified copy of one moment. A server may be using the store."""
 
     def restore(
-        self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck, *, may_replace: bool
+        self,
+        file: Path,
+        check: Callable[[BackupContents], None],
+        messages: MessageCheck,
+        revise: Callable[[Identities], Sequence[Record]],
+        *,
+        may_replace: bool,
     ) -> tuple[BackupContents, Path | None]:
         """Verifies the file and makes it the store, atomically. Also returns where the data is that it replaced.
-        Refuses a store that is in use, and unless `may_replace` one that exists."""
+        Refuses a store that is in use, and unless `may_replace` one that exists. `revise` returns records that are
+        stored in place of the backup's."""
 
     def read_last_ms(self) -> int:
         """When the last complete backup began; 0 = there is none. Quick, and never raises."""

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from cqs.auth.key_ring import retire_keys
 from cqs.clock import SystemClock
 from cqs.coherence.sealing import build_message_check
 from cqs.commands.options import load_settings
@@ -46,7 +47,7 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
 
     backend = build_backend(config, SystemClock())
     contents, kept = backend.open_backups().restore(
-        file, check, partial(build_message_check, master), may_replace=replace
+        file, check, partial(build_message_check, master), partial(retire_keys, master), may_replace=replace
     )
     click.echo(f"restored {describe(contents)} to {backend.location}")
     if problem := find_sealing_problem(config, contents.identities):

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -26,11 +26,12 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.identity import Identities
 from cqs.store import rows
+from cqs.store.identity import Record
 from cqs.store.interface import BackupContents, MessageCheck
 from cqs.store.sqlite import schema
 from cqs.store.sqlite.data_dir import FILE_MODE, FOLDER_MODE, LOCK_NAME, DataDirectory, list_files, wal_fault
 from cqs.store.sqlite.errors import is_interrupt
-from cqs.store.sqlite.identity import count_unreadable, read_identities
+from cqs.store.sqlite.identity import count_unreadable, read_identities, update_records
 from cqs.store.sqlite.probe import count_contents, find_problem
 from cqs.store.sqlite.salvage import salvage
 from cqs.store.sqlite.seal import add_seal, check_seal
@@ -76,7 +77,13 @@ class SqliteBackups:
         return contents
 
     def restore(
-        self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck, *, may_replace: bool
+        self,
+        file: Path,
+        check: Callable[[BackupContents], None],
+        messages: MessageCheck,
+        revise: Callable[[Identities], Sequence[Record]],
+        *,
+        may_replace: bool,
     ) -> tuple[BackupContents, Path | None]:
         if self._is_own(file.resolve(strict=True)):
             raise CqsError(f"{file} is the server's own file, and no backup.")
@@ -94,6 +101,7 @@ class SqliteBackups:
                 if is_intact is False:
                     contents = replace(contents, fault=f"{file} is damaged: its checksum is wrong")
                 check(contents)
+                _update(Path(partial.name), revise(contents.identities))
                 files.give_to_owner(self._folder, Path(partial.name))
                 kept = self._keep(old) if has_data else None
             for path in {*old, self._folder / MARK_NAME} - {self._file}:
@@ -190,6 +198,16 @@ def _copy(source: Path, empty: Path, messages: MessageCheck) -> BackupContents:
         finally:
             Path(f"{empty}-journal").unlink(missing_ok=True)
     return replace(_verify(empty, messages), fault=damage and f"{source} is damaged: {damage}")
+
+
+def _update(copy: Path, records: Sequence[Record]) -> None:
+    """Without locks, as in `_copy`, and without a journal, since a copy that fails is removed."""
+    try:
+        with closing(sqlite3.connect(f"{copy.as_uri()}?nolock=1", uri=True)) as db, db:
+            db.execute("PRAGMA journal_mode=OFF")
+            update_records(db, records)
+    except sqlite3.Error as error:
+        raise CqsError(f"{copy} can't be written: {error}. Nothing was replaced.") from error
 
 
 def _find_damage(db: sqlite3.Connection) -> str:

@@ -137,6 +137,15 @@ def read_identities(db: sqlite3.Connection) -> Identities:
     return _identities(db) if has_table else Identities(version=0)
 
 
+def update_records(db: sqlite3.Connection, records: Sequence[Record]) -> None:
+    """Overwrites existing records in a database that nobody else has open."""
+    for record in records:
+        kind, name, _ = locate(record)
+        db.execute(
+            "UPDATE identities SET definition = ? WHERE kind = ? AND name = ?", (_encode(record).decode(), kind, name)
+        )
+
+
 def count_unreadable(db: sqlite3.Connection, found: Identities) -> int:
     """The accounts, users and keys that `read_identities` left out when it found these."""
     if not found.version:

@@ -190,7 +190,12 @@ async def test_no_order_of_steps_loses_or_reveals_anything(site, run_seed):
 
 @pytest.mark.parametrize(
     "steps",
-    ["send change reseal start send retire start", "change start undo start", "send change reseal swap reseal send"],
+    [
+        "send change reseal start send retire start",
+        "change start undo start",
+        "send change reseal swap reseal send",
+        "send back_up change reseal undo restore send start",
+    ],
 )
 async def test_an_unusual_order_of_steps(site, steps):
     machine = Machine(site, random.Random(0))
