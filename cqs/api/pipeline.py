@@ -229,7 +229,7 @@ class Pipeline:
 
     def _begin_receives(self, group: _Group, queue: Queue, started_ns: int) -> None:
         engine, first = self._engine, group.calls[0]
-        wish = messages.parse_receive(first.given, queue, group.caller, self._create_permit(group))
+        wish = messages.parse_receive(first.given, queue, group.caller, None)
         if not receive.is_joinable(engine, queue, wish, len(group.calls)):
             raise _NotJoinable
         is_long = receive.get_wait_ms(queue, wish) >= parking.WAIT_MS_MIN
@@ -241,6 +241,7 @@ class Pipeline:
             if not call.request.client.is_client_there():
                 self._dispatch_each(_split_off(group, call))
         if group.calls:
+            wish = msgspec.structs.replace(wish, permit=self._create_permit(group))
             self._start(self._receive(group, queue, wish, may_park, started_ns), [group])
 
     def _park(self, group: _Group, queue: Queue, started_ns: int) -> None:

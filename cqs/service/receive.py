@@ -9,7 +9,6 @@ is shed has hidden nothing. A sleeping receive holds no permit.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import groupby
 
 import msgspec
 
@@ -129,7 +128,10 @@ async def receive_for_all(
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     if (turns := polled.turns) is not None:
-        return [list(own) for _, own in groupby(deliveries, lambda one: turns[one.received.address])]
+        by_turn: dict[int, list[Delivery]] = {}
+        for one in deliveries:
+            by_turn.setdefault(turns[one.received.address], []).append(one)
+        return list(by_turn.values())
     if count == 1:  # A repeated attempt gets all that its first got, however many it asks for.
         return [deliveries]
     return [deliveries[start : start + each] for start in range(0, len(deliveries), each)]

@@ -39,7 +39,7 @@ class Windows:
 
     def choose_size(self, queue: Queue, has_groups: bool) -> int:
         """The window of a put; 0 = none."""
-        if not self.is_on:
+        if not (self.cluster.is_standalone or self.is_on):
             self._settled_s = self.clock.monotonic_s() + SETTLE_S
         if self._settled_s and self.clock.monotonic_s() < self._settled_s:
             return 0

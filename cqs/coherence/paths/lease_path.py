@@ -54,6 +54,8 @@ class LeasePath:
             outcomes = await self.cache.fence(shard_of(queue), tickets, hold_ms)
         except CacheUnavailable:
             outcomes = [Outcome.GONE] * len(tickets)
+        if outcomes.count(Outcome.DONE) == len(outcomes):
+            return outcomes
         if Outcome.STALE in outcomes and self.marks.is_suspect(shard_of(queue)):
             await self.marks.read()  # If the mark has gone, the cache may be giving the message to another receiver.
             if not self.marks.is_suspect(shard_of(queue)):

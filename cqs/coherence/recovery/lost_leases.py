@@ -65,9 +65,9 @@ class LostLeases:
             outcomes = await self.cache.fence(shard_of(queue), [one.ticket for one in hidden], 0)
         except (CacheUnavailable, ServiceUnavailable):
             return await self._abandon(queue, taken, attempt_id)
-        lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
-        if not lost:
+        if outcomes.count(Outcome.DONE) == len(hidden):
             return taken
+        lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
         if attempt_id:
             return await self._abandon(queue, taken, attempt_id)
         if gone := [one for one, outcome in zip(hidden, outcomes, strict=True) if outcome is Outcome.GONE]:
