@@ -10,6 +10,8 @@ from cqs.auth.policy import parser
 MISSING_SNS_ACTION = re.compile(r"sns:.*(sms|platform|endpoint|phonenumber|originationnumber|dataprotection).*")
 _MISSING_SNS_VERBS = ("sns:check", "sns:opt", "sns:put", "sns:verify")
 _SERVICE = {"Action": re.compile(r"([a-z0-9-]+):.+"), "Resource": re.compile(r"arn:[^:]+:([a-z0-9-]+):.*")}
+_SHORT_ARN = re.compile(r"arn:[^:*?]*[*?][^:]*(:[^:]+){2,3}")
+"""Its first wildcard may span several fields, so that what follows is no service: `arn:*:us-east-1:*`."""
 
 
 def prune(statement: parser.Json) -> parser.Json | None:
@@ -44,4 +46,4 @@ def is_foreign(member: str, text: str) -> bool:
     if MISSING_SNS_ACTION.fullmatch(text) or (text.startswith(_MISSING_SNS_VERBS) and text.endswith("*")):
         return True
     named = _SERVICE[member].fullmatch(text)
-    return named is not None and named[1] not in AWS_ACTIONS
+    return named is not None and named[1] not in AWS_ACTIONS and not _SHORT_ARN.fullmatch(text)

@@ -48,6 +48,13 @@ def test_a_deny_of_all_but_other_services_holds():
     assert not may(compose([write(allow("*"), all_but)], {}))
 
 
+@pytest.mark.parametrize("resource", ["arn:*:us-east-1:*", f"arn:*:{OURS}:*", f"arn:*:us-east-1:{OURS}:*"])
+def test_a_region_or_account_after_a_wildcard_is_not_taken_for_another_service(resource):
+    assert not may(compose([write(KMS, allow("*"), deny("*", resource))], {}))
+    assert not may(compose([write(KMS, {"Effect": "Allow", "Action": "*", "NotResource": resource})], {}))
+    assert may(compose([write(KMS, allow(SEND, resource))], {}))
+
+
 def test_a_mistake_has_its_number_in_the_document():
     with pytest.raises(IdentityError, match="statement 2"):
         compose([write(KMS, allow("sqs:Snd"))], {})
