@@ -10,7 +10,7 @@ about 2 %. Each stage's figure is the least of several slices, since work that a
 standard, fifo, pool  ten queues of that kind; in the last two, every message has a group of its own
 fifo-queues           as fifo, with two connections a queue
 long-polls            eight receives wait on each queue, and two connections send; receives count under "send". A long
-                      wait costs more, so this count needs a machine that is not busy
+                      wait costs more, and valgrind can make all of them long, so compare with --python-calls
 many                  every send wakes a standard queue that was idle, as most are among 100,000
 fan-out, envelopes    a topic with 20 queues, raw or in envelopes; figures are for a copy, and `--batch` is 10
 
