@@ -81,7 +81,7 @@ class Backends:
     cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
     cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
     cassandra_tls: bool = setting(
-        False, values.switch(), "Use TLS to Cassandra. Each of the next four settings turns it on too."
+        False, values.switch(), "Use TLS to Cassandra. Any other cassandra_tls setting turns it on too."
     )
     cassandra_tls_ca: str = setting(
         "",
@@ -97,7 +97,7 @@ class Backends:
         "", values.path("file", "the path of a file"), "Client certificate chain for Cassandra (PEM file)."
     )
     cassandra_tls_key: str = setting(
-        "", values.path("file", "the path of a file"), "Its unencrypted private key (PEM file)."
+        "", values.path("file", "the path of a file"), "Unencrypted private key of cassandra_tls_cert (PEM file)."
     )
     sqlite_writer: str = setting(
         "process",
@@ -119,8 +119,8 @@ class Clustering:
     node_url: str = setting(
         "",
         values.base_url(),
-        "URL of this node, which cqs.client calls, the other consoles link to, and the other server of a pair passes "
-        "calls on to. Empty: public_url, or the host (the host name, where it listens on all addresses) and the port.",
+        "URL at which other servers, cqs.client and links in the console reach this node. "
+        "Empty: public_url, or else host and port, with the machine's name in place of 0.0.0.0 or ::.",
     )
     workers: int = setting(
         1,
@@ -132,7 +132,7 @@ class Clustering:
         60_000,
         values.duration(1_000, 600_000),
         "A queue gets more shards, or its producers move, when a shard's mean load over this time exceeds a limit. "
-        "The leader's value counts.",
+        "Only the leader's setting is used.",
     )
     scale_in_after_ms: int = setting(
         300_000,
@@ -351,7 +351,7 @@ class Behaviour:
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Let CreateQueue pass over the attributes that it does not know, and log them, where AWS refuses the call.",
+        "Let CreateQueue ignore and log unknown attributes. AWS refuses such a call.",
     )
     is_auto_create: bool = setting(
         False,

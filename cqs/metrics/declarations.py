@@ -314,7 +314,7 @@ SWEEP_FOUND = _declare(
     "Messages that this node's sweeps found only in the store and restored; should be 0.",
 )
 TROUBLE = _declare(
-    "cqs_trouble", Kind.GAUGE, "1 for each trouble that /ready lists, in its words when it began.", labels=("reason",)
+    "cqs_trouble", Kind.GAUGE, "1 for each problem that /ready lists; reason is its first text.", labels=("reason",)
 )
 DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store until their cache is repaired.")
 STORE_TROUBLE = _declare(
@@ -376,7 +376,7 @@ CROWDED_OUT = _declare(
 CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to begin because the node is at capacity.")
 CALLS_SHED = _declare("cqs_calls_shed_total", Kind.COUNTER, "Calls refused with 429 because of overload; should be 0.")
 CALLS_PIPELINED = _declare(
-    "cqs_calls_pipelined_total", Kind.COUNTER, "Sends, receives and deletes that were answered on the cheapest path."
+    "cqs_calls_pipelined_total", Kind.COUNTER, "Sends, receives and deletes that were answered on the fast path."
 )
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(

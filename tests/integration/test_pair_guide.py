@@ -54,8 +54,7 @@ class Reader:
         self._secrets = {}
         (folder / "cqs").write_text(f'#!/bin/sh\nexec {sys.executable} -m cqs "$@"\n')
         (folder / "cqs").chmod(0o700)
-        make_certificate(folder)
-        shutil.copy(folder / "cert.pem", folder / "ca.pem")
+        self.run(find_block("openssl req").replace("DNS:queue1", "IP:127.0.0.1"))
         shutil.copy(database.folder / "cert.pem", folder / "db-ca.pem")
         (folder / "balancer.pem").write_text((folder / "cert.pem").read_text() + (folder / "key.pem").read_text())
         self.environment["PGPASSWORD"] = password = self.run(find_command("openssl rand -hex")).strip()
@@ -108,7 +107,7 @@ class Reader:
         self.run(psql, self.fill_in(script))
 
     def create_users(self, is_restricted=True):
-        """Step 3, without a terminal."""
+        """Step 4, without a terminal."""
         script = find_block("cqs user add").replace("--password ", "--password-stdin ")
         self.use_key(script if is_restricted else re.sub(r" --\w+ 'jobs\*'", "", script), "a long password\n")
 
@@ -129,7 +128,7 @@ class Reader:
 
     @contextmanager
     def balance(self):
-        """Step 4."""
+        """Step 5."""
         shutil.copy(ROOT / "deploy/pair/haproxy.cfg", self.folder)
         variables = dict(re.findall(r"^(\w+)=(.*)", self.fill_in(find_block("LISTEN=")), re.MULTILINE))
 

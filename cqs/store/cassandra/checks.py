@@ -84,7 +84,7 @@ def assess_objections(objections: Sequence[Objection], options: Options) -> list
 
 def _suggest_remedy(objection: Objection, options: Options) -> str:
     if guardrail := _GUARDRAIL.search(objection.text):
-        return f"relax the guardrail {guardrail[1]} in cassandra.yaml: see Guardrails in docs/guides/cluster.md"
+        return f"relax the guardrail {guardrail[1]} in cassandra.yaml: see Guardrails in docs/reference/databases.md"
     if "permission" in objection.text:
         return _format_grant(f"ALL PERMISSIONS ON KEYSPACE {options.keyspace}", options)
     return "look for the cause in that node's log, and run cqs doctor again"

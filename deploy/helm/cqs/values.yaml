@@ -4,7 +4,8 @@
 setup: embedded
 
 # The name of the Service and the servers. Empty: that of the release, or RELEASE-cqs in a subchart that is given the
-# value `enabled`. Under another name, one server gets another, empty volume.
+# value `enabled`. Under another name, one server gets another, empty volume. So declare a subchart with
+# `condition: cqs.enabled`, and set this value if you add `enabled` to one that is installed.
 fullnameOverride: ""
 
 image:
@@ -35,7 +36,7 @@ tls:
   # A Secret with tls.crt and tls.key. Empty: cert.pem and key.pem in the Secret above.
   secretName: ""
 
-# The volume of one server. Kubernetes does not let an upgrade change these.
+# The volume of one server. Kubernetes does not let an upgrade change these; to grow it, edit its claim.
 storage:
   size: 10Gi
   # Empty: the default class.
@@ -51,11 +52,13 @@ service:
 embedded:
   # Empty: OrderedReady, with a hook by which Helm replaces a pod that can't start. Parallel needs no hook, so choose it
   # with Argo CD or `helm template`. OrderedReady leaves the hook out. An upgrade can't change to or from Parallel.
+  # To change it, first run `kubectl delete statefulset NAME --cascade=orphan`. Also set it if a post-renderer refuses
+  # the hook, which has the StatefulSet's name.
   podManagementPolicy: ""
 
 pair:
   # Deployment or StatefulSet. Empty: Helm keeps what is installed, and installs a Deployment. Argo CD and
-  # `helm template` can't see what is installed, and render a StatefulSet.
+  # `helm template` can't see what is installed, and render a StatefulSet. With them, choose Deployment for a new pair.
   kind: ""
 
 cluster:
@@ -81,6 +84,7 @@ audit:
   url: ""
   # A Secret whose keys become variables of the servers and the audit: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
   # AWS_REGION, and AWS_ENDPOINT_URL_S3 outside AWS. Empty: they rely on serviceAccountName or env.
+  # The credentials must allow writing, listing and reading below the URL.
   secretName: ""
   # The image with Spark, with its tag. Empty: that of the servers, with -audit after its tag.
   image: ""
@@ -99,6 +103,7 @@ audit:
 # These need the Prometheus Operator.
 prometheus:
   podMonitor: false
+  # Most alerts cover all servers that Prometheus scrapes, so turn this on in only one release.
   alerts: false
   # The labels by which your Prometheus selects monitors and rules.
   labels: {}
@@ -112,13 +117,15 @@ resources: {}
 # Empty: the servers of a pair must be on different machines, and the nodes of a cluster prefer to be.
 affinity: {}
 nodeSelector: {}
+# A dead machine's pod is replaced after five minutes. tolerationSeconds for node.kubernetes.io/unreachable shortens that.
 tolerations: []
 podAnnotations: {}
 podLabels: {}
 # Labels of all objects and pods.
 commonLabels: {}
 priorityClassName: ""
-# Where the platform assigns the ids, as OpenShift does, set runAsUser and fsGroup to null.
+# Where the platform assigns the ids, as OpenShift does, set runAsUser and fsGroup to null. For a subchart, do that with
+# --values, since Helm can ignore a null in the parent's values.yaml.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 999
