@@ -15,26 +15,12 @@ import pytest
 
 from tests import wheel
 from tests.integration.process import ROOT
+from tests.integration.transcript import is_as_shown, read_steps
 
 pytestmark = pytest.mark.slow
 
 _PAGE = (ROOT / "docs/tutorial.md").read_text()
 _SEPARATOR = "=== next command ==="
-
-
-def read_steps() -> list[tuple[str, str]]:
-    """Returns each command of the page with the output that is shown for it."""
-    blocks = "".join(re.findall(r"```console\n(.*?)```", _PAGE, re.DOTALL))
-    return re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", blocks, re.MULTILINE)
-
-
-def is_as_shown(printed: str, shown: str) -> bool:
-    """Three dots match any number of lines if they stand alone, and otherwise one word."""
-    pattern = "".join(
-        r"(?:.*\n)*" if line == "..." else " +".join(map(re.escape, line.split())).replace(r"\.\.\.", r"\S+") + "\n"
-        for line in shown.splitlines()
-    )
-    return re.fullmatch(pattern, "".join(line.strip() + "\n" for line in printed.splitlines())) is not None
 
 
 @contextmanager
@@ -64,7 +50,7 @@ def test_commands_print_what_the_page_shows(tmp_path: Path) -> None:
     for name, code in files:
         (shop / name).write_text(code)
     env = {"PATH": os.defpath, "HOME": str(tmp_path), "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true"}
-    steps = read_steps()
+    steps = read_steps(_PAGE)
     assert len(steps) == _PAGE.count("\n$ ")
     serve, *commands = (command for command, _ in steps)
 

@@ -1,0 +1,76 @@
+"""The walk-through's commands work on `make cluster`, and print what the page shows."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import IO
+from urllib.request import urlopen
+
+import pytest
+
+from tests.cassandra_server import brief_java
+from tests.integration.process import ROOT
+from tests.integration.transcript import is_as_shown, read_steps
+from tests.needs import needs
+
+pytestmark = [needs("java", "mvn", "redis-server", "curl"), pytest.mark.timeout(900), pytest.mark.extended]
+
+_PAGE = (ROOT / "docs/walkthrough.md").read_text()
+
+
+@contextmanager
+def terminal(command: str, environment: dict[str, str]) -> Iterator[IO[str]]:
+    """Yields what the command prints. At the end, stops whatever it has left running."""
+    env = {name: value for name, value in environment.items() if not name.startswith("MAKE")}
+    with subprocess.Popen(
+        ["bash", "-c", command],
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT, env=env, start_new_session=True,
+    ) as shell:  # fmt: skip
+        assert shell.stdout is not None
+        try:
+            yield shell.stdout
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGTERM)
+            print(shell.stdout.read())
+
+
+def read_until(screen: IO[str], pattern: str) -> str:
+    printed = ""
+    for line in screen:
+        printed += line
+        if re.match(pattern, line):
+            return printed
+    raise AssertionError(f"no line matches {pattern}:\n{printed}")
+
+
+def test_redis_is_killed_under_load_and_the_verdict_is_proven() -> None:
+    assert len(read_steps(_PAGE)) == _PAGE.count("\n$ ")
+    start, shown = read_steps(_PAGE)[0]
+    with terminal(start, brief_java()) as cluster:
+        servers = read_until(cluster, "ready")
+        assert is_as_shown(servers, shown), servers
+        first, second = re.findall(r"^api (\S+)", servers, re.MULTILINE)
+        redis = re.findall(r"^redis \S+ pid (\d+)", servers, re.MULTILINE)[0]
+        page = _PAGE.replace("FIRST_API", first).replace("SECOND_API", second).replace("REDIS_PID", redis)
+        steps = iter(read_steps(page)[1:])
+        variables, _ = next(steps)
+
+        for command, shown in steps:
+            with terminal(f"{variables}\n{command}", dict(os.environ)) as screen:
+                printed = ""
+                if command.startswith("make audit"):
+                    printed = read_until(screen, r"audit: .*send ok \d{3}")
+                    kill, _ = next(steps)
+                    subprocess.run(["bash", "-c", kill], check=True)
+                printed += screen.read()
+            print(f"$ {command}\n{printed}")
+            assert is_as_shown(printed, shown), command
+
+        with urlopen(f"{first}/ADMIN/queues", timeout=60) as console:
+            assert "orders" in console.read().decode()
