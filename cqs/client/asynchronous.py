@@ -18,7 +18,10 @@ T = TypeVar("T")
 class AsyncClient(Actions):
     """Calls one server, pair or cluster, from one event loop at a time; close it before that loop ends. Each call
     under way has its own connection. A cancelled call that was waiting for its batch is not made; otherwise it may have
-    had its effect."""
+    had its effect.
+
+    Endpoints and batches work as in `Client`.
+    """
 
     def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""

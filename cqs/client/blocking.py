@@ -63,7 +63,16 @@ def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) ->
 
 class Client:
     """Calls one server, pair or cluster, from any number of threads, whose calls are gathered. Each call under way has
-    its own connection. A forked process opens its own."""
+    its own connection. A forked process opens its own.
+
+    `endpoint` is a URL, or several in a list or separated by commas. The default is AWS_ENDPOINT_URL_SQS, then
+    AWS_ENDPOINT_URL, then CQS_ENDPOINT, then `http://127.0.0.1:9324`. A call to a server that hangs is given up as in
+    doubt about two seconds after another has taken over. If the request exceeds the connection's buffers, that can take
+    30 seconds.
+
+    A call never waits for its batch to fill, and has its own result or error. Messages reach a FIFO queue in the order
+    of the calls. The values of queue attributes and tags are strings, even for numbers.
+    """
 
     def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""

@@ -56,7 +56,10 @@ class App(Registry):
 
     def discover(self, *modules: str) -> None:
         """Imports these modules, and all those below them, and takes the tasks that they declare with
-        `shared_task`. Raises what an import raises, or ValueError for a task that another app has taken."""
+        `shared_task`. Raises what an import raises, or ValueError for a task that another app has taken.
+
+        It passes over inner folders without `__init__.py`, and tasks that a module only imports from elsewhere.
+        """
         if not modules or not all(isinstance(module, str) for module in modules):
             raise ValueError(f"discover got {modules!r}; expected names of modules or packages, such as 'shop.tasks'")
         for module in modules:
@@ -85,7 +88,11 @@ class App(Registry):
 
     def on_failure(self, hook: _FailureHook) -> _FailureHook:
         """Registers a function, plain or async, that gets each `Job` that fails for good, and its `Failure`. It is
-        called at least once, before the job becomes a dead letter, and has ten seconds."""
+        called at least once, before the job becomes a dead letter, and has ten seconds.
+
+        A hook that raises or takes longer is logged and not repeated. None runs for a job that the server removes, as
+        when the pool's retention ends.
+        """
         try:
             inspect.signature(hook).bind(None, None)
         except TypeError as error:
@@ -94,7 +101,10 @@ class App(Registry):
         return hook
 
     def around_enqueue(self, middleware: _AroundEnqueue) -> _AroundEnqueue:
-        """Registers a generator that gets each job before it is sent, may change it, and yields once for the send."""
+        """Registers a generator that gets each job before it is sent, may change it, and yields once for the send.
+
+        The first to be registered is the outermost, as with `around_run`. It is not called for periodic jobs.
+        """
         if not inspect.isgeneratorfunction(inspect.unwrap(middleware)):
             raise TypeError(f"middleware {middleware!r} must be a plain function that yields once")
         self.hooks.around_enqueue.append(contextmanager(middleware))
@@ -136,7 +146,10 @@ class App(Registry):
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
         "in_flight" if a worker has it and goes on. A job that has a new message or came through the outbox is searched
         for, in `zone` if that is given; "unknown" means that the pool was too deep, and the job may still run. Raises
-        NotAPool, CallFailed, or the error of the outbox's database."""
+        NotAPool, CallFailed, or the error of the outbox's database.
+
+        Pass `pool` if the job is not in the app's. A committed job that is still in the outbox is found only by its id.
+        """
         if self._may_be_in_outbox(id) or self.hooks.results:
             return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool)
         return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))
@@ -167,7 +180,17 @@ class App(Registry):
 
     async def get_result(self, id: str) -> JobResult | None:
         """The job's status and result; None if the id is unknown or the result has expired. Raises ConfigError unless
-        the outbox has `keep_results` and its table, TimeoutError after 15 seconds, or the errors of the database."""
+        the outbox has `keep_results` and its table, TimeoutError after 15 seconds, or the errors of the database.
+
+        A periodic job, or one from another program, has no status until it starts, and one that an operator deletes
+        stays "waiting". If a worker dies just after a task has returned, the result is that of the second run, even if
+        that does nothing because `complete` returns False.
+
+        Results cost three writes for each job, and up to four connections in each process. A job waits up to a second
+        for a write, which never fails it or counts towards its timeouts. Failed writes are retried from memory for a
+        day, up to 128 MiB, and in a stopping worker for the rest of the grace period. Those that are given up are
+        logged as `status_not_stored`. After such an outage, `errors` may lack the attempts of other workers.
+        """
         return await asyncio.to_thread(self.get_result_sync, id)
 
     def get_result_sync(self, id: str) -> JobResult | None:
@@ -184,7 +207,12 @@ class App(Registry):
         concurrency: int = CONCURRENCY,
         lease: int = LEASE_S,
     ) -> Consumer:
-        """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks."""
+        """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks.
+
+        A consumer in your own program has no helper processes. It can't extend leases while C code holds the
+        interpreter's lock, and raises soft timeouts in threads. If its event loop is stuck, it lets its leases expire
+        and stops, but does not end the process.
+        """
         return Consumer(self._handlers, self._locate(pools, _join(endpoint)), concurrency, lease, self.hooks)
 
     def _locate(self, pools: Sequence[str], endpoint: str | None = None) -> list[Location]:

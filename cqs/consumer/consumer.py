@@ -48,7 +48,10 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Consumer:
-    """Runs once. Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used."""
+    """Runs once. Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used.
+
+    Jobs keep running through a pair's takeover, but with a lease under 12 seconds another worker may get them.
+    """
 
     def __init__(
         self,

@@ -27,7 +27,16 @@ class Snooze(Exception):
 
 
 class SoftTimeout(Exception):
-    """Raised in a plain handler at its task's `soft_timeout`, and for an async one that was cancelled then."""
+    """Raised in a plain handler at its task's `soft_timeout`, and for an async one that was cancelled then.
+
+    If the handler then returns, the job is completed. The exception interrupts a sleep, a socket read or a query of
+    psycopg 3, but a call that stays in C, such as a query of psycopg2, delays it.
+
+    `cqs work` runs such a handler in a child process, which it replaces after the exception. If the application can't
+    start a second time, as when a start hook opens a port, it logs `soft_timeout_unsafe` and uses a thread. There a
+    blocking call delays the exception, a library can swallow it, no query is cancelled, and a lock that it leaves taken
+    can stop other jobs.
+    """
 
 
 class LeaseLost(RuntimeError):
@@ -35,7 +44,10 @@ class LeaseLost(RuntimeError):
 
 
 class DuplicateJob(Exception):
-    """Raised by an enqueue with `if_duplicate="raise"`: nothing was stored, because the job `id` has the same key."""
+    """Raised by an enqueue with `if_duplicate="raise"`: nothing was stored, because the job `id` has the same key.
+
+    That may be the caller's own job, if a response was lost and the client sent it again.
+    """
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
@@ -65,7 +77,11 @@ class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 @dataclass(slots=True)
 class Job:
-    """The job that a handler is running, as `get_current_job` returns it."""
+    """The job that a handler is running, as `get_current_job` returns it.
+
+    A program that makes new jobs from a message must not copy its attribute `cqs.id`, or they all have the same id, and
+    an outbox's `complete` lets only one take effect.
+    """
 
     id: str
     """What `enqueue` returned; the same in every attempt, also after an operator has retried or moved the job."""

@@ -91,7 +91,14 @@ class SQLAlchemyOutbox:
     or of one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the
     PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError.
     With `keep_results`, the first database and schema keeps each job's result for that long.
-    Raises ConfigError for a database that can't be used."""
+    Raises ConfigError for a database that can't be used.
+
+    `keep_completed` must outlast any duplicate of a job. The default covers 14 days in the pool, 14 in the dead-letter
+    queue, and 14 in the pool again. A row that the server refuses is tried again within five minutes, and a job that is
+    due beyond the pool's retention waits in the table.
+
+    An SQLite database must be a file, and `schema_translate_map` does not apply to the outbox's tables.
+    """
 
     def __init__(
         self,
@@ -148,7 +155,10 @@ class SQLAlchemyOutbox:
 
     def complete(self, transaction: Session | scoped_session[Any] | sa.Connection) -> bool:
         """Records the current job in this transaction. False: an earlier run has committed, so do nothing. Raises
-        LookupError outside a job, LeaseLost, and ValueError for a connection that commits each statement."""
+        LookupError outside a job, LeaseLost, and ValueError for a connection that commits each statement.
+
+        If another run of the job has called it, this waits until that run commits or rolls back.
+        """
         connection = _get_connection(transaction)
         if (
             connection.get_execution_options().get("isolation_level") == "AUTOCOMMIT"

@@ -112,7 +112,14 @@ class Task(Generic[P, R]):
 
     async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Returns the job's id once the job is durable; for a repeated key, the id of the first. Raises TypeError for
-        arguments that would not arrive as they are, NotAPool, or CallFailed; with an outbox, also ValueError."""
+        arguments that would not arrive as they are, NotAPool, or CallFailed; with an outbox, also ValueError.
+
+        An annotated argument may be a Pydantic model or of any type that msgspec supports. An annotation is ignored if
+        it uses a name that is imported only under TYPE_CHECKING.
+
+        A job with a key is sent again until the app's `enqueue_timeout`. One without a key is not sent again once it
+        may have reached the server.
+        """
         with ExitStack() as middleware:
             job = self._prepare(args, kwargs, middleware)
             if (outbox := self._get_outbox()) and (

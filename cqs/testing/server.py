@@ -39,6 +39,9 @@ class Server:
     ConfigError or CannotStart. Safe to use from several threads.
 
     With `sts`, `environ` also sends all STS calls here, although only GetCallerIdentity is answered.
+
+    The file's `host`, `port`, `public_url` and `console` are ignored; pass them as keywords. `console=True` serves
+    /ADMIN, and makes resets slower. Settings for other storage backends are refused.
     """
 
     def __init__(self, *, sts: bool = False, **settings: object) -> None:
@@ -92,7 +95,10 @@ class Server:
 
     def advance(self, seconds: float | timedelta) -> None:
         """Moves the server's clock forward; it keeps running from there. On return, messages whose time has come are
-        visible or expired, and waiting receives have taken them, or ended if their own wait is over."""
+        visible or expired, and waiting receives have taken them, or ended if their own wait is over.
+
+        Signatures, time conditions in policies and the rate of a message move task use the real time.
+        """
         self._call("advance", seconds.total_seconds() if isinstance(seconds, timedelta) else float(seconds))
 
     def reset(self) -> None:

@@ -15,7 +15,15 @@ _RANGES = {"batch_size": (1, 10_000), "window": (0, 300), "concurrency": (1, 1_0
 
 @dataclass(frozen=True)
 class Mapping:
-    """An event source mapping. Raises ConfigError for numbers that Lambda would refuse."""
+    """An event source mapping. Raises ConfigError for numbers that Lambda would refuse.
+
+    A URL fails its batch by `X-Amz-Function-Error` or a status other than 2xx, 429 and 503. Local Invoke APIs also
+    report failures with status 200: as a runtime's error object, as the text of a timeout or, in SAM's case, by an
+    empty response. Their 401, 403 and 404 count as an outage. They enforce the timeout themselves, and get five more
+    minutes to start the function. A malformed list of failed items fails the whole batch.
+
+    Filters are EventBridge's event patterns, with up to 1,000 combinations of `$or`.
+    """
 
     queue: str
     """A name or URL."""

@@ -23,7 +23,11 @@ _log = structlog.get_logger("cqs.trigger")
 def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[str]:
     """For tests: calls the functions until none of the queues has a visible message, and tries each message once.
     Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError
-    if a mapping can't be used, the server or a function can't be reached, or a delete is refused."""
+    if a mapping can't be used, the server or a function can't be reached, or a delete is refused.
+
+    It waits for no window. A handler that is given as an object runs in a thread, one call at a time. It can't be
+    stopped at its timeout, and fails if it returns late. An async test calls this through `asyncio.to_thread`.
+    """
     return asyncio.run(run(mappings, endpoint, asyncio.Event(), 0, until_idle=True))
 
 

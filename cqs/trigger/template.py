@@ -33,7 +33,11 @@ def read_template(
     """The template's enabled mappings. A function is what `functions` gives for its logical id or name; else it is
     called through Lambda's Invoke API at `lambda_endpoint`; else its Python handler is imported from its code's
     directory. `endpoint`, `region` and `account` are the server's, for the URLs and ARNs in the template. Raises
-    ConfigError."""
+    ConfigError.
+
+    Give it the same `parameters` as the server. A Python handler gets its local layers, its environment variables and
+    those of Lambda's runtime. A ReservedConcurrentExecutions of 0 turns a function's mappings off.
+    """
     if lambda_endpoint is not None and not is_url(lambda_endpoint):
         raise ConfigError(f"the Lambda endpoint {lambda_endpoint!r} can't be used; expected http://HOST:PORT")
     default = Stack()

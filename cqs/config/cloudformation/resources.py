@@ -1,4 +1,9 @@
-"""Translates a template's queues, topics, subscriptions and policies into the tables of our TOML file."""
+"""Translates a template's queues, topics, subscriptions and policies into the tables of our TOML file.
+
+A value that only AWS knows is not needed where it has no effect: in a tag that does not start with `cqs:`, in
+encryption settings, and in policies unless they are enforced. That tag, setting or statement is left out with a
+warning; for a Deny, the whole policy is. Several policies of one queue are merged.
+"""
 
 from __future__ import annotations
 

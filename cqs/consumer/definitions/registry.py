@@ -82,6 +82,26 @@ class Registry(ABC):
 
         With a `cron` expression, workers make one job of each of its ticks in `timezone`. Without `overlap`, they skip
         a tick while the job of an earlier one has not finished.
+
+        The syntax is that of cronsim, where an optional sixth field at the front gives the seconds. Workers enqueue the
+        ticks of the next 30 seconds and the first after those, again if one is cancelled. A tick that none could
+        enqueue ten seconds ahead is logged as `tick_skipped`. After a change of `cron`, the job that was enqueued ahead
+        is dropped ten minutes after its tick. A fixed time of day runs once if the clocks repeat it, and at their
+        change if they skip it. If the hour or minute begins with `*`, the task runs whenever the clocks show a match.
+
+        `overlap=False` does not cover jobs that you enqueue yourself, or a thread that outlives its `timeout`. Busy
+        workers skip a tick with CancelMessages, which only the pool's own account may call. If that fails, they log
+        `tick_not_skipped`, and the tick may run late.
+
+        `name` and `pool` default to the function's name and the app's pool. With `key_scope="task"`, cancel a key as
+        TASK:KEY. With `key_until="started"`, two jobs with one key may run at once. Jobs beyond `concurrency` return to
+        the pool for up to a minute, which changes their order, so give a task with over 10,000 waiting jobs its own
+        pool.
+
+        Each retry's delay is cut by up to half at random. An expired job becomes a dead letter. So does one that keeps
+        crashing workers, after ten more attempts; with `retries=None`, failures raise `Job.attempt` only up to 20. A
+        worker is ended if C code holds the interpreter's lock beyond the timeouts of all its jobs, or if an async task
+        blocks the event loop for over a minute and beyond its timeout (without one, for five minutes in one call).
         """
 
         def register(function: Callable[P, R]) -> Task[P, R]:

@@ -70,7 +70,15 @@ class DjangoTask(_BaseTask):
 
 
 class Backend(_Base):
-    """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone."""
+    """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone.
+
+    For other options or another `pool`, add a second backend. A `soft_timeout` moves all plain tasks of its backend
+    into child processes. An async task has its own thread and event loop, and async middleware does not run around it.
+
+    A queue's name is percent-encoded, and may then have 128 characters. Priorities are mapped to ten steps. `run_after`
+    must be within the pool's retention. Signals are sent for each attempt, and a job that waits for a retry is READY.
+    Return values are converted as by Django's own backends, so bytes must be UTF-8.
+    """
 
     task_class = DjangoTask
     supports_defer = supports_async_task = supports_priority = True

@@ -32,7 +32,12 @@ class DjangoOutbox:
     `transaction=True` also those outside one. With a list of databases, it takes those of each, `transaction` may name
     one, and an enqueue in a transaction of any other raises ConfigError. In each database, jobs may be in each of the
     PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too.
-    With `keep_results`, the first database and schema keeps each job's result for that long."""
+    With `keep_results`, the first database and schema keeps each job's result for that long.
+
+    If several listed databases are in a transaction, `transaction` must name one. If none is, True means the first. The
+    connections of the outbox and of results do not come from Django's pool. `keep_completed` is as for
+    `SQLAlchemyOutbox`.
+    """
 
     def __init__(
         self,
@@ -89,7 +94,10 @@ class DjangoOutbox:
     def complete(self, using: str | None = None) -> bool:
         """Records the current job in the current transaction, or in that of the database `using`. False: an earlier run
         has committed, so do nothing. Raises LookupError outside a job, LeaseLost, and TransactionManagementError
-        outside a transaction."""
+        outside a transaction.
+
+        If another run of the job has called it, this waits until that run commits or rolls back.
+        """
         if using is not None and using not in self._aliases:
             raise ValueError(f"using is {using!r}; expected one of {self._aliases}")
         connection = connections[using or self._find_transaction("complete(using=ALIAS)") or self._aliases[0]]

@@ -1,4 +1,9 @@
-"""Keeps what handlers raise or start from ending or holding a process. Only for `cqs work` and its children."""
+"""Keeps what handlers raise or start from ending or holding a process. Only for `cqs work` and its children.
+
+A job's subprocess can outlive the worker if it has its own session or a replaced environment or, in a child, its own
+process group. A process that is forked inside a handler's asyncio task shares the worker's event loop, and must end
+with `os._exit`.
+"""
 
 from __future__ import annotations
 

@@ -23,7 +23,11 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Reporter:
-    """A `Service` that reports to one server, about the pools there. A failure is logged once, and affects no job."""
+    """A `Service` that reports to one server, about the pools there. A failure is logged once, and affects no job.
+
+    On the reports' queue it needs GetQueueUrl, CreateQueue, SendMessage, PeekMessages, ChangeMessages and
+    DeleteMessage.
+    """
 
     def __init__(
         self, locations: Sequence[Location], concurrency: int, list_running: Callable[[], Sequence[Lease]]

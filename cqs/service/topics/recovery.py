@@ -5,6 +5,9 @@
 A move would skip those rules. A crash between send and delete leaves both messages, never none; a FIFO queue ignores
 the repeat, since the deduplication id is the id of the waiting copy. The publisher's would not do: it may have been
 used for several messages since.
+
+Kept copies outlast their subscription, and are reached by subscribing the queue again. Sending dead letters also needs
+ResendMessage and DeleteMessage on their queue.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ another such entry, so that publishing goes on and earlier signatures can still 
 
 With `signing_cert_base_url` the server stands in for SNS's host, for validators that accept no other. These also demand
 SNS's path, and the name that its certificate has in their region. So that path serves a second certificate of the key.
+
+JavaScript's sns-payload-validator needs that setting and a `requestAgent` that connects here. Its sns-validator 0.3.5
+rejects every UnsubscribeConfirmation, since it leaves out the signed Token.
 """
 
 from __future__ import annotations
