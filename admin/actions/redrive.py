@@ -77,10 +77,10 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
 def _check_target(context: RequestContext, queue: Queue, arn: str) -> None:
     target = context.console.engine.registry.of_arn(arn)
     if target is None or not context.viewer.sees(target.account):
-        raise BadInput("Send to: there is no such queue.")
+        raise BadInput("Redrive to: there is no such queue.")
     context.queue_named(target.key, "SendMessage")
     if target.key == queue.key:
-        raise BadInput("Send to: that is the queue itself.")
+        raise BadInput("Redrive to: that is the queue itself.")
 
 
 class _Redrive:

@@ -14,6 +14,7 @@ from cqs.service.peek import Filter
 from cqs.util.search import compose
 
 from ..context import RequestContext
+from ..render.envelopes import read_envelope
 from .tenant import UNGROUPED
 
 FIELDS = ("text", "id", "group", "tenant", "attribute", "json", "since", "until")
@@ -34,7 +35,13 @@ class MessageFilter(Filter, frozen=True, kw_only=True):
         return is_late and (self.until_ms is None or entry.sent_ms <= self.until_ms) and super().admits(entry)
 
     def matches(self, message: Message) -> bool:
-        return super().matches(message) and (self.json_path is None or self._has(message.body))
+        """The JSON path may match a topic's envelope or the message in it."""
+        if not super().matches(message):
+            return False
+        if self.json_path is None or self._has(message.body):
+            return True
+        envelope = read_envelope(message.body)
+        return envelope is not None and self._has(envelope.message)
 
     def _has(self, body: str) -> bool:
         found = at_path(body, self.json_path or "")

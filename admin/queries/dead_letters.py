@@ -16,6 +16,7 @@ from cqs.message import Message
 from cqs.queue import name_of_arn
 
 from ..render.bodies import attribute_text
+from ..render.envelopes import unwrap
 from ..render.formats import excerpt, times, visible
 
 KEYS_SHOWN_MAX = 6
@@ -56,7 +57,7 @@ def classify(message: Message) -> Kind:
     source = name.name if name is not None else ""
     if task := read_task(message.body):
         return Kind(source, _TASK + visible(" ".join(task.split())), extract_error(message) or "none reported")
-    return Kind(source, describe_shape(message.body), extract_error(message))
+    return Kind(source, describe_shape(unwrap(message.body)), extract_error(message))
 
 
 def extract_error(message: Message) -> str:
@@ -113,9 +114,10 @@ def _reported_error(message: Message) -> str:
     for attribute in message.attributes:
         if attribute.name.lower().replace("-", "_") in _REASON_NAMES and not attribute.is_binary:
             return attribute_text(attribute)
-    if message.body.lstrip()[:1] == "{":
+    body = unwrap(message.body)
+    if body.lstrip()[:1] == "{":
         try:
-            value: object = msgspec.json.decode(message.body)
+            value: object = msgspec.json.decode(body)
         except (ValueError, RecursionError):
             return ""
         if isinstance(value, dict):

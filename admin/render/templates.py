@@ -18,6 +18,8 @@ from jinja2.bccache import Bucket
 
 from cqs.tag_names import describe_unknown_tags
 
+from .bodies import preview
+from .envelopes import read_envelope, unwrap
 from .formats import FILTERS
 from .sparkline import sparkline
 
@@ -67,6 +69,7 @@ class Templates:
             auto_reload=False,
         )
         self._environment.filters.update(FILTERS)
+        self._environment.globals.update(preview=preview, read_envelope=read_envelope, unwrap=unwrap)
         self._environment.globals["sparkline"] = sparkline
         self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):

@@ -22,7 +22,6 @@ from ..context import RequestContext
 from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.queue_list import QueueListOptions, find
-from ..render.bodies import preview
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
 from .new_queue import NAMES_MAX
 from .queues import build_rows
@@ -100,7 +99,6 @@ async def show(context: RequestContext) -> web.StreamResponse:
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
         tasks=await _tasks(context, queue),
         rate_max=MOVE_RATE_MAX,
-        preview=preview,
         snippets=_snippets(context, queue),
     )
 
@@ -110,8 +108,8 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
     one = {"QueueUrl": url, "MessageId": ELLIPSIS, "DeleteOriginal": True}
     return labelled_snippets(
         context,
-        ("Send all back", "StartMessageMoveTask", {"SourceArn": queue.arn}),
-        ("Send one elsewhere", "ResendMessage", one | {"DestinationQueueUrl": f"{url.rpartition('/')[0]}/{ELLIPSIS}"}),
+        ("Redrive all", "StartMessageMoveTask", {"SourceArn": queue.arn}),
+        ("Redrive one", "ResendMessage", one | {"DestinationQueueUrl": f"{url.rpartition('/')[0]}/{ELLIPSIS}"}),
         ("Delete", "ChangeMessages", {"QueueUrl": url, "MessageIds": [ELLIPSIS], "Change": Change.DELETE.value}),
     )
 

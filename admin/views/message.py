@@ -19,6 +19,7 @@ from ..context import RequestContext
 from ..exports import attachment
 from ..queries.home import read_home_status
 from ..render.bodies import KINDS, attribute_text, format_body
+from ..render.envelopes import read_envelope
 from ..snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 
 ID_LENGTH_MAX = 200
@@ -32,6 +33,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     except ResourceNotFound as error:
         return await _gone(context, queue, str(error))
     message = found.message
+    envelope = read_envelope(message.body)
     recent_events = context.console.recent_events
     holders = recent_events.holders(queue, [message.address])
     return context.page(
@@ -43,6 +45,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         holder=holders.get(message.address),
         names=await context.names(),
         body=format_body(message.body, context.query("view")),
+        envelope=envelope,
+        published=format_body(envelope.message, "") if envelope else None,
         kinds=KINDS,
         attributes=[(one, attribute_text(one)) for one in remove_failure(message.attributes)],
         task=read_task(message.body),

@@ -27,7 +27,6 @@ from cqs.service.peek import Peeked, peek
 from ..context import RequestContext
 from ..forms.filter import FIELDS, is_filtering, read_filter
 from ..queries.home import read_home_status
-from ..render.bodies import preview
 from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
 ROWS_PER_STEP = 50
@@ -70,7 +69,6 @@ async def show(context: RequestContext) -> web.StreamResponse:
         where=None if is_rows else await read_home_status(context, queue),
         state=state,
         step=step,
-        preview=preview,
         limit=SCAN_LIMIT,
         has_groups=has_groups,
         names=await context.names() if step.holders else {},

@@ -158,8 +158,8 @@ async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
     [
         ({"which": "chosen"}, "Choose 1 to 1,000 messages."),
         ({"which": "all", "rate": "501"}, "Messages per second: a whole number from 0 to 500"),
-        ({"which": "all", "target": "nowhere"}, "Send to: there is no such queue."),
-        ({"which": "all", "target": "dead"}, "Send to: that is the queue itself."),
+        ({"which": "all", "target": "nowhere"}, "Redrive to: there is no such queue."),
+        ({"which": "all", "target": "dead"}, "Redrive to: that is the queue itself."),
         ({"which": "all", "target": "a b"}, "is not a valid queue name"),
         ({"which": "everything"}, "Which: it must be one of"),
     ],
@@ -317,3 +317,16 @@ async def test_redrive_does_not_search_again_for_a_letter_that_it_has_found(desk
     await post_redrive(desk, "matching", text="bounced")
 
     assert (await job_ended(desk)).done == 1
+
+
+async def test_a_dead_letter_queue_is_red_only_while_it_has_messages(desk: Desk) -> None:
+    queue = await desk.bench.create("dead")
+    await desk.bench.create("orders", redrive=Redrive(queue.arn, 1))
+
+    empty = (await desk.get("/queues")).text.partition("<tbody>")[2]
+    await desk.bench.send(queue, "failed")
+    full = (await desk.get("/queues")).text.partition("<tbody>")[2]
+
+    assert "dead-letter queue" in empty
+    assert 'class="dead"' not in empty
+    assert (empty.count("badge danger"), full.count("badge danger")) == (0, 1)

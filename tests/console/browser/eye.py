@@ -26,6 +26,9 @@ _FIND_SQUEEZED = r"""() => {
     }
     return found;
 }"""
+_FIND_OFF_SCREEN = """() => [...document.querySelectorAll("td button, td .button")]
+    .filter(button => button.getBoundingClientRect().right > document.documentElement.clientWidth)
+    .map(button => button.textContent)"""
 
 
 class Eye:
@@ -69,6 +72,10 @@ class Eye:
     def find_squeezed(self) -> list[str]:
         """Returns the words that are broken into lines of a few letters."""
         return [f"{self.page.url}: {word} is squeezed" for word in self.page.evaluate(_FIND_SQUEEZED)]
+
+    def find_off_screen(self) -> list[str]:
+        """Returns the buttons that can be seen only by scrolling a table sideways."""
+        return [f"{self.page.url}: {label} is off the screen" for label in self.page.evaluate(_FIND_OFF_SCREEN)]
 
     def accessibility(self, axe: str) -> list[str]:
         """Returns the serious findings of axe-core, as text."""

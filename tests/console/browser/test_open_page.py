@@ -141,7 +141,7 @@ def test_a_refresh_does_not_offer_again_what_is_on_its_way(calm: Eye, sqs: Any) 
     page.evaluate(
         "document.querySelector('form[data-select]').addEventListener('submit', event => event.preventDefault())"
     )
-    button = page.get_by_role("button", name="Send all")
+    button = page.get_by_role("button", name="Redrive all")
     button.click()
     expect(button).to_be_disabled()
     refresh(page)

@@ -101,7 +101,7 @@ def test_every_page(look: Callable[..., Eye], axe: str, size: tuple[int, int], t
         page = eye.open(path)
         assert page.locator("h1").count() == 1, path
         wrong += [eye.overflow()] if eye.overflow() else []
-        wrong += eye.find_squeezed()
+        wrong += eye.find_squeezed() + eye.find_off_screen()
         eye.picture(f"{theme}-{size[0]}/{name}")
         if size is not NARROW:
             wrong += eye.accessibility(axe)
@@ -121,6 +121,17 @@ def test_the_ids_of_running_jobs_are_readable_on_a_phone(patient: ServerProcess,
     eye.picture("workers-phone")
 
     assert (eye.find_squeezed(), eye.overflow()) == ([], "")
+
+
+def test_the_buttons_of_rows_are_in_view_on_a_phone(look: Callable[..., Eye]) -> None:
+    eye = look(NARROW)
+    for path, label in (
+        (f"/q/{ACCOUNT}/jobs/tenants", "Pause"),
+        (f"/q/{ACCOUNT}/orders-dead/dead-letters", "Edit"),
+        (f"/t/{ACCOUNT}/events", "Change"),
+    ):
+        expect(eye.open(path).locator("td").get_by_text(label, exact=True).first).to_be_visible()
+        assert eye.find_off_screen() == []
 
 
 def test_hostile_bodies_run_nothing(eye: Eye) -> None:
