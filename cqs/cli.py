@@ -15,50 +15,68 @@ from importlib import import_module
 import click
 
 from cqs import __version__
+from cqs.commands.group import ALIASES
 from cqs.errors import ConfigError, CqsError
 from cqs.util.interrupt import INTERRUPTED, loading
 from cqs.util.terminal import escape_text
 
-_COMMANDS = {
-    "serve": ("server.serve", "Run the server."),
-    "config": ("server.config", "Show every setting, its value and where it came from."),
-    "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
-    "env": ("server.env", "Print the environment variables that point AWS clients here."),
-    "backup": ("server.backup", "Copy the store of an embedded server to a file."),
-    "restore": ("server.restore", "Make such a file the store of an embedded server."),
-    "user": ("identity.user", "Create and change users."),
-    "key": ("identity.key", "Create and change access keys."),
-    "schema": ("cluster.schema", "Create the tables in Cassandra."),
-    "ls": ("queues.ls", "List queues."),
-    "create": ("queues.create", "Create a queue."),
-    "send": ("messages.send", "Send messages, from arguments or standard input."),
-    "receive": ("messages.receive", "Receive messages."),
-    "peek": ("messages.peek", "Show messages without receiving them."),
-    "set": ("queues.set", "Show or change the attributes and tags of a queue."),
-    "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),
-    "change": ("messages.change", "Delete, hide or reveal messages by id."),
-    "damaged": ("messages.damaged", "List and delete damaged messages."),
-    "delete": ("queues.delete", "Delete received messages, or a queue."),
-    "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
-    "purge": ("queues.purge", "Delete all messages of a queue."),
-    "shards": ("queues.shards", "Show the shards of a queue, their load, and scaling decisions."),
-    "workers": ("pools.workers", "Show the workers of a pool, and the jobs that they run."),
-    "tenants": ("pools.tenants", "List the tenants or zones of a pool, or set a tenant's limits."),
-    "move-tenant": ("transfer.move_tenant", "Move a tenant to another pool or server."),
-    "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),
-    "export": ("transfer.export", "Write queues, topics and messages to a file."),
-    "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
-    "migrate": ("transfer.migrate", "Move queues and messages here from another SQS server."),
-    "work": ("pools.work", "Run the jobs of an app."),
-    "trigger": ("messages.trigger", "Call a function with the messages of a queue, as Lambda does."),
-    "drain": ("cluster.drain", "Drain a node before it is stopped."),
-    "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
-    "stats": ("server.stats", "Show statistics of a server or a queue."),
-    "metrics": ("server.metrics", "List all metrics."),
-    "audit": ("server.audit", "Find lost, repeated and reordered messages with Spark."),
-    "journal": ("server.journal", "List, follow and prune the event journal."),
+SECTIONS = {
+    "Server": {
+        "serve": ("server.serve", "Run the server."),
+        "env": ("server.env", "Print the environment variables that point AWS clients here."),
+        "config": ("server.config", "Show every setting, its value and where it came from."),
+        "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
+        "backup": ("server.backup", "Copy the store of an embedded server to a file."),
+        "restore": ("server.restore", "Make such a file the store of an embedded server."),
+    },
+    "Queues and messages": {
+        "ls": ("queues.ls", "List queues."),
+        "create": ("queues.create", "Create a queue."),
+        "set": ("queues.set", "Show or change the attributes and tags of a queue."),
+        "send": ("messages.send", "Send messages, from arguments or standard input."),
+        "receive": ("messages.receive", "Receive messages."),
+        "peek": ("messages.peek", "Show messages without receiving them."),
+        "delete": ("queues.delete", "Delete received messages, or a queue."),
+        "purge": ("queues.purge", "Delete all messages of a queue."),
+        "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
+        "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),
+        "change": ("messages.change", "Delete, hide or reveal messages by id."),
+        "damaged": ("messages.damaged", "List and delete damaged messages."),
+    },
+    "Topics": {
+        "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),
+    },
+    "Jobs and functions": {
+        "work": ("pools.work", "Run the jobs of an app."),
+        "workers": ("pools.workers", "Show the workers of a pool, and the jobs that they run."),
+        "tenants": ("pools.tenants", "List the tenants or zones of a pool, or set a tenant's limits."),
+        "trigger": ("messages.trigger", "Call a function with the messages of a queue, as Lambda does."),
+    },
+    "Users and keys": {
+        "user": ("identity.user", "Create and change users."),
+        "key": ("identity.key", "Create and change access keys."),
+    },
+    "Monitoring and audit": {
+        "stats": ("server.stats", "Show statistics of a server or a queue."),
+        "metrics": ("server.metrics", "List all metrics."),
+        "journal": ("server.journal", "List, follow and prune the event journal."),
+        "audit": ("server.audit", "Find lost, repeated and reordered messages with Spark."),
+    },
+    "Cluster": {
+        "schema": ("cluster.schema", "Create the tables in Cassandra."),
+        "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
+        "shards": ("queues.shards", "Show the shards of a queue, their load, and scaling decisions."),
+        "drain": ("cluster.drain", "Drain a node before it is stopped."),
+    },
+    "Moving data": {
+        "export": ("transfer.export", "Write queues, topics and messages to a file."),
+        "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
+        "migrate": ("transfer.migrate", "Move queues and messages here from another SQS server."),
+        "move-tenant": ("transfer.move_tenant", "Move a tenant to another pool or server."),
+    },
 }
-"""For each command, its module in `cqs.commands` and its line of help."""
+"""Under each heading of the help: its commands, with their module in `cqs.commands` and their line of help."""
+_COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 
 
 class _Lazy(click.Group):
@@ -69,6 +87,8 @@ class _Lazy(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in _COMMANDS:
+            cmd_name = ALIASES.get(cmd_name, cmd_name)
+        if cmd_name not in _COMMANDS:
             return None
         with loading():
             module, _ = _COMMANDS[cmd_name]
@@ -77,14 +97,19 @@ class _Lazy(click.Group):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, summary) for name, (_, summary) in _COMMANDS.items()])
+        width = max(map(len, _COMMANDS))
+        for title, commands in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
 
 
 @click.group(cls=_Lazy, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
 @click.version_option(__version__, "--version", message="cqs %(version)s")
 def cli() -> None:
-    """CQS, a durable queue server compatible with Amazon SQS."""
+    """CQS, a durable queue server compatible with Amazon SQS.
+
+    Start with `cqs serve`. `cqs COMMAND --help` describes a command.
+    """
 
 
 def main() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Any, TypeVar
 
 import click
@@ -17,25 +17,39 @@ _FILE_HELP = (
     "TOML file with settings, queues and topics, a CloudFormation template, elasticmq.conf or goaws.yaml; also "
     "CQS_CONFIG."
 )
+_USUAL_SETTINGS = ("port", "data_dir")
 
 
 class SettingsCommand(click.Command):
-    """A command whose help shows settings by section, and other options under Options."""
+    """A command that takes all settings. Its help shows its own options, and then the usual settings."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        section_of = {setting.name: setting.section for setting in settings()}
-        titles = {name: section.__doc__ or name for name, section in sections(Config)}
-        groups: dict[str, list[tuple[str, str]]] = {title: [] for title in [*titles.values(), "Options"]}
-        for parameter in self.get_params(ctx):
-            record = parameter.get_help_record(ctx)
-            if record is not None:
-                name = parameter.name or ""
-                section = section_of.get(name) or section_of.get(name.removesuffix("_file"), "")
-                groups[titles.get(section, "Options")].append(record)
-        for title, records in groups.items():
-            if records:
-                with formatter.section(title):
-                    formatter.write_dl(records)
+        of_settings = {name for setting in settings() for name in _name_options(setting)}
+        self.write_options(ctx, formatter, "Options", {one.name for one in self.get_params(ctx)} - of_settings)
+        self.format_settings(ctx, formatter)
+
+    def format_settings(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        self.write_options(ctx, formatter, "Settings (`cqs serve --help` lists all)", _USUAL_SETTINGS)
+
+    def write_options(
+        self, ctx: click.Context, formatter: click.HelpFormatter, title: str, names: Container[str | None]
+    ) -> None:
+        records = [one.get_help_record(ctx) for one in self.get_params(ctx) if one.name in names]
+        with formatter.section(title):
+            formatter.write_dl([record for record in records if record is not None])
+
+
+class ServeCommand(SettingsCommand):
+    """Its help shows all settings, by section."""
+
+    def format_settings(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        for section, schema in sections(Config):
+            names = {name for setting in settings() if setting.section == section for name in _name_options(setting)}
+            self.write_options(ctx, formatter, schema.__doc__ or section, names)
+
+
+def _name_options(setting: Setting) -> list[str]:
+    return [setting.name, f"{setting.name}_file"] if setting.kind.is_secret else [setting.name]
 
 
 def with_settings(function: C) -> C:

@@ -88,7 +88,23 @@ def server_command(function: Callable[..., None], kind: type[Client] = Client) -
         finally:
             session.client.close()
 
-    return click.command(run)
+    return list_last(click.command(run), "endpoint", "form")
+
+
+def list_last(command: click.Command, *shared: str) -> click.Command:
+    """Moves the options that many commands share behind the command's own."""
+    command.params.sort(key=lambda parameter: parameter.name in shared)
+    return command
+
+
+def with_epilog(text: str) -> Callable[[click.Command], click.Command]:
+    """A decorator that adds text to a command's help, below the options."""
+
+    def add(command: click.Command) -> click.Command:
+        command.epilog = text
+        return command
+
+    return add
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

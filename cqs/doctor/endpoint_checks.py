@@ -37,6 +37,7 @@ class _Trial:
     def __init__(self, client: Client, prefix: str) -> None:
         self._client = client
         self._part = f"endpoint {client.endpoint}"
+        self._has_prefix = bool(prefix)
         self._stem = f"{prefix}-cqs-doctor" if prefix else "cqs-doctor"
 
     def run(self) -> list[Finding]:
@@ -147,7 +148,9 @@ class _Trial:
             reason, to_do = "the request is too large (status 413)", _ALLOW_BODIES
         elif if_cut_off and not failure.code and failure.status in (0, 408, 502, 504):
             reason, to_do = f"status {failure.status}" if failure.status else "it got no answer", if_cut_off
-        elif failure.status in (502, 503, 504):
+        elif failure.status == 502:
+            to_do = f"{CHECK_BALANCER}, by https if the server has a tls_cert and by http otherwise"
+        elif failure.status in (503, 504):
             to_do = CHECK_BALANCER
         elif failure.code == "SignatureDoesNotMatch":
             to_do = f"if the secret and this machine's clock are right, {_PASS_HOST}"
@@ -156,10 +159,9 @@ class _Trial:
         elif failure.is_not_found:
             to_do = "give simultaneous runs a --queue-prefix each, and check that all servers there share one store"
         elif _is_denied(failure):
-            to_do = (
-                f"the key needs sqs:CreateQueue, SendMessage, ReceiveMessage and DeleteMessage on {self._stem}*; "
-                "if it has them on other names, such as jobs*, give --queue-prefix jobs"
-            )
+            to_do = f"the key needs sqs:CreateQueue, SendMessage, ReceiveMessage and DeleteMessage on {self._stem}*"
+            if not self._has_prefix:
+                to_do += "; if it has them on other names, such as jobs*, give --queue-prefix jobs"
         return error(self._part, f"{step} failed: {reason}", to_do)
 
 

@@ -13,6 +13,7 @@ from cqs.doctor.key_checks import check_keys
 from cqs.doctor.policy_checks import check_policies
 from cqs.doctor.public_url_checks import check_public_url
 from cqs.doctor.queue_checks import check_encryption, check_queues
+from cqs.doctor.running_server import check_same_store
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
 from cqs.errors import ConfigError, StoreUnavailable
@@ -40,8 +41,11 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         except StoreUnavailable as failure:
             unread = str(failure)
     findings += await check_start(loaded, stored, clock)
+    is_running = any(one.part == f"port {config.listening.port}" for one in findings)
+    may_differ = is_running or loaded.origins["data_dir"] == "default"
+    if backend is not None and may_differ and (other := await asyncio.to_thread(check_same_store, loaded, backend)):
+        findings.append(other)
     if url := config.listening.public_url:
-        is_running = any(one.part == f"port {config.listening.port}" for one in findings)
         findings.append(await asyncio.to_thread(check_public_url, url, is_running=is_running))
     if stored is not None:
         findings += check_queues(stored.queues)

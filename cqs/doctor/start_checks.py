@@ -3,20 +3,13 @@ server's own start in memory, on a copy of the stored queues and users."""
 
 from __future__ import annotations
 
-import http.client
-import json
-import ssl
-import urllib.error
-import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
-from typing import Any
 
-from cqs.api.http.responses import SERVER
 from cqs.changes.notes import collect
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.config.settings import Listening
+from cqs.doctor.running_server import ask_readiness
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
 from cqs.journal.archive import open_archive
@@ -27,8 +20,6 @@ from cqs.runtime.supervisor import check_workers
 from cqs.store.backend import Catalogued
 from cqs.store.election import STANDING_BY
 from cqs.util.finding import Finding, error, ok, warning
-
-ANSWER_S_MAX = 5.0
 
 
 async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: Clock) -> list[Finding]:
@@ -75,7 +66,7 @@ def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
         for opened in sockets.open_sockets(listening, is_checked=is_checked):
             opened.close()
     except CqsError as refused:
-        state = _ask_readiness(listening) if isinstance(refused, CannotStart) else None
+        state = ask_readiness(sockets.local_url(listening)) if isinstance(refused, CannotStart) else None
         if state is None:
             return [_to_finding(refused)]
         part, to_do = f"port {listening.port}", "see the server's log"
@@ -88,21 +79,6 @@ def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
         ]
         return troubles or [ok(part, "a CQS server listens on it")]
     return []
-
-
-def _ask_readiness(listening: Listening) -> dict[str, Any] | None:
-    """None unless a CQS server answers at the address."""
-    trusting = ssl.create_default_context()
-    trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
-    with suppress(OSError, ValueError, http.client.HTTPException):
-        try:
-            answer = opener.open(sockets.local_url(listening) + "/ready", timeout=ANSWER_S_MAX)
-        except urllib.error.HTTPError as refusal:
-            answer = refusal
-        with answer:
-            return dict(json.load(answer)) if answer.headers["Server"] == SERVER else None
-    return None
 
 
 def _refusal(check: Callable[[], object]) -> Finding | None:

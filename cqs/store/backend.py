@@ -164,6 +164,10 @@ class Backend(ABC):
 
     # For commands and the doctor, which leave the store closed. A server may be using the data.
 
+    def is_unused(self) -> bool:
+        """True if it is certain that no server uses the data now."""
+        return False
+
     def has_data(self) -> bool:
         """False if it is cheap to tell that no server has ever stored anything."""
         return True

@@ -99,6 +99,8 @@ def test_it_leaves_nothing_and_touches_no_other_queue(server, root, short_poll):
 def test_a_restricted_key_learns_what_it_needs_and_leaves_one_empty_queue(server, root, short_poll):
     code, (remedy,) = try_way(server.endpoint, key="AKIAAPP")
     assert code == 1 and "sqs:CreateQueue" in remedy and "--queue-prefix" in remedy
+    code, (remedy,) = try_way(server.endpoint, "--queue-prefix=other", key="AKIAAPP")
+    assert code == 1 and "other-cqs-doctor*" in remedy and "--queue-prefix" not in remedy
     for _ in range(2):
         assert try_way(server.endpoint, "--queue-prefix=jobs", key="AKIAAPP") == (0, [])
     assert list_names(root) == ["jobs-cqs-doctor"]
@@ -147,6 +149,12 @@ class TestNginx:
         with run_nginx(tmp_path, GUIDE, server) as url:
             assert try_way(url, "--queue-prefix=jobs", key="AKIAAPP") == (0, [])
             assert doctor("--in-memory", "--public-url", url).about("public_url")[0][0] == "ok"
+
+    def test_https_to_a_plain_server_is_named(self, server, tmp_path):
+        lines = f"location / {{ proxy_pass {server.endpoint.replace('http:', 'https:')}; }}"
+        with run_nginx(tmp_path, lines, server) as url:
+            code, (remedy,) = try_way(url)
+        assert code == 1 and "502" in remedy and "by http otherwise" in remedy
 
     def test_a_short_timeout_is_named(self, server, root, tmp_path):
         with run_nginx(tmp_path, GUIDE.replace("90s", "5s"), server) as url:

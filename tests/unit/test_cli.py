@@ -8,10 +8,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import click
 import pytest
 from click.testing import CliRunner
 
-from cqs import __version__
+from cqs import __version__, cli_reference
 from cqs.cli import cli, main
 from cqs.config.settings import settings
 from cqs.util.interrupt import loading
@@ -61,7 +62,42 @@ def test_help_of_serve_explains_every_setting_in_groups_with_examples() -> None:
     for setting in settings():
         assert f"{setting.flag} " in output
     assert output.index("Network:") < output.index("Storage:")
-    assert "cqs serve --in-memory --port 0" in output
+    assert "cqs serve --testing --port 0" in output
+
+
+def test_help_groups_the_commands() -> None:
+    assert "\nUsers and keys:\n  user " in run("--help")
+
+
+@pytest.mark.parametrize(
+    ("command", "own", "shared"),
+    [
+        ("env", "--sts", "--port"),
+        ("doctor", "--queue-prefix", "--data-dir"),
+        ("config", "--format", "--port"),
+        ("create", "--max-receives", "--endpoint"),
+        ("user add", "--role", "--data-dir"),
+    ],
+)
+def test_help_is_short_and_begins_with_the_commands_own_options(command: str, own: str, shared: str) -> None:
+    options = run(*command.split(), "--help").partition("Options:")[2]
+
+    assert options.index(own) < options.index(shared)
+    assert options.count("\n") < 50
+
+
+def test_ls_and_list_are_the_same_in_every_group() -> None:
+    context = click.Context(cli)
+    commands = [cli, *(cli.get_command(context, name) for name in cli.list_commands(context))]
+    groups = [one for one in commands if isinstance(one, click.Group)]
+    found = [group.get_command(context, "ls") for group in groups]
+
+    assert any(found)
+    assert found == [group.get_command(context, "list") for group in groups]
+
+
+def test_the_reference_is_current() -> None:
+    assert (ROOT / "docs/reference/cli.md").read_text() == cli_reference.as_markdown(), "run `make docs`"
 
 
 def test_config_shows_values_and_origins() -> None:

@@ -30,7 +30,10 @@ def test_commands_have_these_flags(command: str) -> None:
     shown = CliRunner().invoke(cli, [*names, "--help"])
 
     assert shown.exit_code == 0, command
-    assert [word for word in words if word.startswith("--") and word not in shown.output] == []
+    text = shown.output
+    if "`cqs serve --help` lists all" in text:
+        text += CliRunner().invoke(cli, ["serve", "--help"]).output
+    assert [word for word in words if word.startswith("--") and word not in text] == []
 
 
 def list_commands(command: click.Command, name: str) -> Iterator[tuple[str, click.Command]]:

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cqs.commands.group import AliasedGroup
 from cqs.commands.server_command import Session, server_command
 
 
@@ -40,7 +41,7 @@ def remove(session: Session, server: str) -> None:
     _show(session, session.client.call("RemoveRedisServer", Address=server))
 
 
-command = click.Group(
+command = AliasedGroup(
     commands={"list": list_servers, "add": add, "remove": remove},
     help="""The Redis servers of a cluster, in the data centre of the node at the endpoint.
 

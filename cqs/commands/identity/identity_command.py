@@ -15,13 +15,19 @@ from typing import Any
 import click
 
 from cqs.commands.identity.target import Target, choose_target
-from cqs.commands.server_command import NOT_FOUND, table
+from cqs.commands.server_command import NOT_FOUND, list_last, table
 from cqs.errors import NoSuchIdentity
 from cqs.util.terminal import escape_text
 
 Change = Callable[..., None]
-WHERE = """These commands need no access key where the server's data is, whether or not the server runs. From
-    elsewhere, give --endpoint, and an administrator's key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+WHERE = """\
+These commands need no access key where the server's data is, whether or not the server runs: give them its --data-dir
+or --config. From elsewhere, give --endpoint, and an administrator's key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+A password or a secret goes to another machine only over HTTPS.
+
+If no option or CQS_ variable names the data, they use the default directory. If that has none, they call the server
+that AWS_ENDPOINT_URL_SQS, AWS_ENDPOINT_URL or CQS_ENDPOINT names. If no server checks signatures there, `cqs user add`
+creates a store in the default directory, and says so."""
 
 
 class IdentitySession:
@@ -88,7 +94,8 @@ def identity_command(
                 click.echo(f"cqs: {escape_text(str(error))}", err=True)
                 sys.exit(NOT_FOUND)
 
-        return group.command(name, help=help_text)(run)
+        command = group.command(name, help=help_text)(run)
+        return list_last(command, "data_dir", "config_path", "master_key_file", "endpoint", "form")
 
     return made
 

@@ -6,6 +6,7 @@ import sys
 
 import click
 
+from cqs.commands.group import AliasedGroup
 from cqs.commands.identity.identity_command import WHERE, IdentitySession, cells, identity_command, moment
 from cqs.commands.server_command import confirmed
 from cqs.shapes import identities as shapes
@@ -15,7 +16,7 @@ from cqs.util.plural import counted
 _TITLES = ("key id", "user", "account", "enabled", "created", "last used")
 
 
-@click.group(help=f"Access keys, which sign the requests of a user.\n\n{WHERE}")
+@click.group(cls=AliasedGroup, help=f"Access keys, which sign the requests of a user.\n\n{WHERE}")
 def command() -> None:
     pass
 

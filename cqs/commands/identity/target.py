@@ -53,6 +53,7 @@ class Target(Protocol):
 def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_create: bool) -> Target:
     """`flags`: those that give settings. `may_create`: a missing data directory is no error. Raises ConfigError,
     CannotStart, click.UsageError."""
+    from cqs.commands.default_store import warn_of_other_store
     from cqs.runtime.backends import build_backend
 
     if endpoint:
@@ -64,9 +65,10 @@ def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_
     backend = build_backend(config, SystemClock())
     is_elsewhere, is_present = backend.is_shared or not backend.is_durable, backend.has_data()
     is_named = is_elsewhere or any(flags.values()) or loaded.origins["data_dir"] != "default"
-    if not is_named and (endpoint := find_endpoint(os.environ)):
-        if not is_present and (not may_create or _checks_signatures(_Endpoint(endpoint))):
-            return _Endpoint(endpoint)
+    endpoint = None if is_named else find_endpoint(os.environ)
+    if endpoint and not is_present and (not may_create or _checks_signatures(_Endpoint(endpoint))):
+        return _Endpoint(endpoint)
+    if not warn_of_other_store(loaded, backend) and endpoint:
         click.echo(f"cqs: using the data in {folder}; for the server at {endpoint}, give --endpoint", err=True)
     if not (is_present or may_create):
         raise CannotStart(
@@ -135,6 +137,7 @@ class _Data:
         errors_only = structlog.make_filtering_bound_logger(logging.ERROR)
         log = structlog.wrap_logger(structlog.PrintLogger(sys.stderr), wrapper_class=errors_only)
         backend = build_backend(config, clock)
+        had_data = backend.has_data()
         try:
             async with open_accounts(config, clock) as accounts, backend.borrow_changes() as table:
                 if isinstance(request, AddKeyRequest | ResealKeysRequest):
@@ -157,6 +160,8 @@ class _Data:
                 ) from error
             return answer
         finally:
+            if not had_data and backend.has_data():
+                click.echo(f"cqs: created a new store in {folder}; only a server with that data_dir uses it", err=True)
             try:
                 files.give_to_owner(folder, *files.list_root_only(folder))
             except OSError as error:  # Not raised: a new key's secret must still be shown.

@@ -9,6 +9,7 @@ from typing import BinaryIO
 import click
 
 from cqs.auth.policy.identity import SHORT_FORMS, compose
+from cqs.commands.group import AliasedGroup
 from cqs.commands.identity.identity_command import (
     WHERE,
     Change,
@@ -52,7 +53,7 @@ def _compose(files: tuple[BinaryIO, ...], names: dict[str, tuple[str, ...]]) -> 
     return compose([decode_text(file.read(), "--policy") for file in files], names)
 
 
-@click.group(help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")
+@click.group(cls=AliasedGroup, help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")
 def command() -> None:
     pass
 

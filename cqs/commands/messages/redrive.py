@@ -38,7 +38,10 @@ def command(
     is_listing: bool,
     is_cancelling: bool,
 ) -> None:
-    """Move the messages of a dead-letter queue back to where they came from; list and cancel such tasks."""
+    """Move the messages of a dead-letter queue back to where they came from; list and cancel such tasks.
+
+    Expired jobs are dead-lettered again; `cqs resend` runs them.
+    """
     source = session.client.queue_arn(queue)
     if is_listing:
         _show(session, _tasks(session, source))

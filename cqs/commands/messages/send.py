@@ -52,7 +52,10 @@ def command(
     group: str | None,
     dedup_id: str | None,
 ) -> None:
-    """Send BODY, or standard input if it is - or missing. Prints message ids."""
+    """Send BODY, or standard input if it is - or missing. Prints message ids.
+
+    If one of the --lines is invalid, nothing of a file is sent, whereas a pipe is sent up to that line.
+    """
     if line_format and not lines:
         raise click.UsageError("--format is the format of --lines")
     is_stdin = body in (None, STDIN)

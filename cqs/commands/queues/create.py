@@ -17,6 +17,7 @@ from cqs.tag_names import describe_unknown_tags
 
 @server_command
 @click.argument("name")
+@click.option("--fifo", "is_fifo", is_flag=True, help="A FIFO queue: adds .fifo to NAME and to the dead-letter queue.")
 @click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 @click.option("--dead-letter", metavar="QUEUE", help="Its dead-letter queue, which is created if there is none.")
@@ -29,6 +30,7 @@ from cqs.tag_names import describe_unknown_tags
 def command(
     session: Session,
     name: str,
+    is_fifo: bool,
     attribute: Sequence[str],
     tag: Sequence[str],
     dead_letter: str | None,
@@ -36,6 +38,10 @@ def command(
 ) -> None:
     """Create a queue and print its URL; succeeds if it exists already with the same attributes."""
     client = session.client
+    if is_fifo:
+        name = add_fifo_suffix(name)
+        if dead_letter is not None and QUEUE_NAME.fullmatch(dead_letter):
+            dead_letter = add_fifo_suffix(dead_letter)
     attributes, tags = _of_type(name) | read_queue_attributes(attribute), pairs("--tag", tag)
     if dead_letter is not None:
         if "RedrivePolicy" in attributes:
@@ -51,6 +57,10 @@ def command(
     session.warn(*describe_unknown_tags(tags))
     warn_of_policy(session, answer["QueueUrl"], attributes)
     session.report(answer, answer["QueueUrl"])
+
+
+def add_fifo_suffix(name: str) -> str:
+    return name.removesuffix(".fifo") + ".fifo"
 
 
 def _of_type(name: str) -> dict[str, str]:

@@ -12,6 +12,7 @@ from cqs.auth.encryption import Cipher, list_unique_parts
 from cqs.auth.key_ring import Wrapped, list_all_keys, list_data_keys, list_locked
 from cqs.clock import SystemClock
 from cqs.coherence.sealing import build_message_check
+from cqs.commands.default_store import warn_of_other_store
 from cqs.commands.options import load_settings
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import CqsError
@@ -36,8 +37,11 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     """
     if str(file) == "-":
         raise click.BadParameter("a backup is verified on disk, and can't go to standard output", param_hint="FILE")
-    config = load_settings(given).config
-    backups = build_backend(config, SystemClock()).open_backups()
+    loaded = load_settings(given)
+    config = loaded.config
+    backend = build_backend(config, SystemClock())
+    warn_of_other_store(loaded, backend)
+    backups = backend.open_backups()
     master = find_cipher(config)
 
     def check(contents: BackupContents) -> None:

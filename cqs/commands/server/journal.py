@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 import msgspec
 
+from cqs.commands.group import AliasedGroup
 from cqs.commands.options import load_settings
 from cqs.commands.server_command import table
 from cqs.config import values
@@ -57,7 +58,7 @@ def _resolve_directory(folder: str | None, config_path: str | None) -> Path:
         raise click.UsageError(f"{folder}: {error}") from error
 
 
-@click.group()
+@click.group(cls=AliasedGroup)
 @_with_location
 @click.pass_context
 def command(ctx: click.Context, /, **place: str | None) -> None:

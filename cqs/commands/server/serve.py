@@ -6,28 +6,11 @@ import sys
 
 import click
 
-from cqs.commands.options import SettingsCommand, load_settings, with_settings
+from cqs.commands.options import ServeCommand, load_settings, with_settings
 from cqs.util.interrupt import loading
 
-_EXAMPLES = """\b
-Examples:
-  cqs serve                                    durable, on 127.0.0.1:9324
-  cqs serve --testing --port 0                 for tests: a free port, nothing stored, reset over HTTP
-  cqs serve --data-dir /var/lib/cqs --config /etc/cqs.toml
-  cqs serve --queues orders,payments.fifo      with these queues
-  cqs serve --config template.yaml             the queues and topics of a CloudFormation template
-  cqs serve --config elasticmq.conf            or goaws.yaml: the queues and port of that server
-  CQS_PORT=9400 CQS_LOG_LEVEL=debug cqs serve  every flag is also an environment variable
-  cqs serve --host 0.0.0.0 --auth signed       for other machines; first `cqs user add`, `cqs key add`
 
-\b
-Then, in another terminal:
-  eval $(cqs env)
-  aws sqs create-queue --queue-name orders     (AWS CLI 1: aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...)
-"""
-
-
-@click.command(cls=SettingsCommand, epilog=_EXAMPLES)
+@click.command(cls=ServeCommand)
 @with_settings
 def command(**given: object) -> None:
     """Run the server until SIGTERM or Ctrl-C.
@@ -38,7 +21,24 @@ def command(**given: object) -> None:
 
     On SIGTERM the server answers waiting polls, finishes the requests in progress and exits with 0; a second SIGTERM
     ends it at once. Flags take precedence over CQS_* environment variables, these over the TOML file, and the file
-    over the defaults: see `cqs config`.
+    over the defaults: see `cqs config`. SIGHUP reloads the certificate and the users file, or stops a server that has
+    neither.
+
+    \b
+    Examples:
+      cqs serve                                    durable, on 127.0.0.1:9324
+      cqs serve --testing --port 0                 for tests: a free port, nothing stored, reset over HTTP
+      cqs serve --data-dir /var/lib/cqs --config /etc/cqs.toml
+      cqs serve --queues orders,payments.fifo      with these queues
+      cqs serve --config template.yaml             the queues and topics of a CloudFormation template
+      cqs serve --config elasticmq.conf            or goaws.yaml: the queues and port of that server
+      CQS_PORT=9400 CQS_LOG_LEVEL=debug cqs serve  every flag is also an environment variable
+      cqs serve --host 0.0.0.0 --auth signed       for other machines; first `cqs user add`, `cqs key add`
+
+    \b
+    Then, in another terminal:
+      eval $(cqs env)
+      aws sqs create-queue --queue-name orders     (AWS CLI 1: aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...)
     """
     loaded = load_settings(given)
     with loading():

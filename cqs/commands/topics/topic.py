@@ -12,8 +12,9 @@ import msgspec
 from cqs.auth.policy.lint import check_resource_policy
 from cqs.auth.topics import REFUSING
 from cqs.client import CallFailed, Client
+from cqs.commands.group import AliasedGroup
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
-from cqs.commands.queues.create import find_or_create
+from cqs.commands.queues.create import add_fifo_suffix, find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
 from cqs.commands.topics.kept import kept, purge, redrive
 from cqs.commands.topics.subscribers import find_subscription, infer_protocol
@@ -35,15 +36,16 @@ def ls(session: Session, prefix: str) -> None:
 
 @server_command
 @click.argument("name")
+@click.option("--fifo", "is_fifo", is_flag=True, help="A FIFO topic: adds .fifo to NAME.")
 @click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="For example Policy=file://policy.json.")
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
-def create(session: Session, name: str, attribute: Sequence[str], tag: Sequence[str]) -> None:
+def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str]) -> None:
     """Create a topic and print its ARN.
 
     A NAME that ends in .fifo makes a FIFO topic. Succeeds if it exists already with the same attributes.
     """
     attributes = read_queue_attributes(attribute)
-    arn = create_topic(session.client, name, attributes, pairs("--tag", tag))
+    arn = create_topic(session.client, add_fifo_suffix(name) if is_fifo else name, attributes, pairs("--tag", tag))
     session.warn(*check_resource_policy(attributes.get("Policy", ""), arn))
     session.report({"TopicArn": arn}, arn)
 
@@ -113,6 +115,8 @@ def subscribe(
 
     Succeeds if it is subscribed already with these options. A webhook is pending until its receiver confirms, and
     repeating the command asks the receiver again. An e-mail address stays pending.
+
+    To change a subscription, end it first or use the console.
     """
     if filter_on and policy is None:
         raise click.UsageError("--filter-on needs --filter")
@@ -218,7 +222,7 @@ def publish(
     session.report(answer, answer["MessageId"])
 
 
-command = click.Group(
+command = AliasedGroup(
     commands={
         str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
     },

@@ -13,12 +13,24 @@ from typing import BinaryIO
 import click
 
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, retrying_command
+from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.errors import CqsError
 from cqs.transfer.exporter import AmbiguousQueue, Exporter
 from cqs.util.private_file import replacing
 
+_DETAILS = """
+The command fails if a message is damaged or another data centre does not answer. It warns of whatever it leaves out,
+such as a pending webhook. A FIFO queue needs a temporary file as large as the queue. A --strict server can't export or
+import messages.
 
+The file has one JSON object on each line. Its Type is Export for the header, then Queue, Topic, Message or Copy, and
+End for the last line, which an interrupted export lacks. Messages look as ExportMessages returns them. The header's
+Version is 1 for queues alone, 2 with topics, 3 with webhooks or e-mail subscriptions, and 4 with copies. The last line
+has a Checksum of all others. If that is wrong, the import ends with a warning.
+"""
+
+
+@with_epilog(_DETAILS)
 @retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
 @click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
@@ -30,6 +42,8 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
     Nothing is received or changed. Every message that stays in its queue meanwhile is included, in any state, or the
     command fails. FILE is replaced only if it is an export, and only by a complete one. The passwords of webhooks are
     written only to a regular FILE, which only you can read.
+
+    Stop senders and receivers first if you need an exact copy.
     """
     _check_replaceable(path)
     exporter = Exporter(session.client, session.warn, may_lack=allow_incomplete)

@@ -12,7 +12,7 @@ import click
 
 from cqs.commands.parameters import STDIN, STDIN_NAME
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, retrying_command
+from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.commands.transfer.lockout import warn_of_lockout
 from cqs.errors import CqsError, UnreadableText
 from cqs.transfer import Notify
@@ -23,7 +23,21 @@ from cqs.util.text import read_lines
 
 _CHANGED = "the export's checksum is wrong. Unless it was edited on purpose, check the queues and topics"
 
+_DETAILS = """
+A new queue or topic has its attributes, tags, policies, subscriptions and tenants' limits. ARNs of the old account are
+rewritten to your account and region; principals stay. An existing one gains missing subscriptions, and a warning names
+the differences.
 
+A message keeps its body, attributes, group, FIFO order, deduplication id, delay, receive count and dead-letter source.
+It gets a new id, sender and sent time, but a job keeps its id. Retention and maxReceiveCount count from the import. A
+message that was in flight can be received at once.
+
+A webhook is pending until its receiver confirms again. One with a password is subscribed only if its owner exported it
+with --file. A copy that a subscriber refused, or that waited for a webhook, is kept until `cqs topic redrive` sends it.
+"""
+
+
+@with_epilog(_DETAILS)
 @retrying_command
 @click.argument("path", metavar="[FILE]", default=STDIN)
 @click.option("--skip", type=click.IntRange(0), default=0, metavar="N", help="Leave out the first N messages.")

@@ -11,7 +11,7 @@ import click
 from cqs.commands.endpoint import client_of, read_target_environ
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
-from cqs.commands.server_command import Session, retrying_command
+from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.commands.transfer.lockout import warn_of_lockout
 from cqs.commands.transfer.refusals import ServerRules
 from cqs.commands.transfer.source_client import build_source_client
@@ -22,7 +22,24 @@ from cqs.util.plural import counted
 
 _WAIT_S = 60
 
+_DETAILS = """
+The source must speak SQS's JSON protocol. AWS profiles, single sign-on and roles need the extra `aws`. Definitions are
+copied as by `cqs import`.
 
+A queue or topic that CQS refuses, such as a FIFO queue with a standard dead-letter queue, is left out, and so is a
+queue whose dead-letter queue is. The others move, and the command then fails. Change the definition at the source, or
+create it in CQS first. A warning names each subscription that is left out, such as one by lambda or sms. --dry-run
+gives the same warnings, but cannot foresee a refusal for the target's permissions or other queues.
+
+A message that CQS refuses stays at the source; in a FIFO queue, so do all after it. After a failure, up to 80 messages
+may arrive twice, and each attempt counts towards the source's maxReceiveCount.
+
+The command warns of a policy that would deny everybody here, such as one that demands aws:SourceVpce. To leave it
+behind, create that queue first.
+"""
+
+
+@with_epilog(_DETAILS)
 @retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
 @click.option("--from", "source", required=True, metavar="URL", help="The endpoint of the server to empty.")
@@ -61,6 +78,8 @@ def command(
     A message is deleted at the source once it is stored here. The command fails if any is left there. After a failure
     or a kill, run it again: nothing is lost, and only the batches that were under way may arrive twice. If this server
     needs other keys than AWS_ACCESS_KEY_ID, set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY.
+
+    Amazon's counts can lag by a minute, so stop the producers that long before the last run.
     """
     if follow and wait is not None:
         raise click.UsageError("--follow waits for ever, so it takes no --wait")

@@ -12,7 +12,7 @@ from cqs.client.options import widen_endpoint
 from cqs.commands.endpoint import client_of, read_target_environ
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
-from cqs.commands.server_command import Session, retrying_command
+from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.errors import CqsError
 from cqs.transfer.tenant_move import Move, Place, SamePool, naming_target
 from cqs.util.plural import counted
@@ -20,7 +20,13 @@ from cqs.util.terminal import escape_text
 
 _UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run the command again to finish the move."
 
+_DETAILS = """
+Messages arrive as by `cqs import`. The move stops if the target refuses one. After an interruption the tenant stays
+paused until you run the command again, which may repeat some messages.
+"""
 
+
+@with_epilog(_DETAILS)
 @retrying_command
 @click.argument("pool")
 @click.argument("tenant")
@@ -32,6 +38,8 @@ def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool)
     The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
     has lost nothing: run it again. If the target needs other keys, set TO_AWS_ACCESS_KEY_ID and
     TO_AWS_SECRET_ACCESS_KEY.
+
+    Later sends are delivered from the old pool: point the senders at the new one, then run the command again.
     """
     if not tenant or "/" in tenant:
         raise click.BadParameter("expected the part of a message group before its first /", param_hint="TENANT")

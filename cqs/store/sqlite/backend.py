@@ -18,7 +18,7 @@ from cqs.store.identity import IdentityStore
 from cqs.store.interface import StoreReport
 from cqs.store.sqlite import health, probe
 from cqs.store.sqlite.backup import SqliteBackups
-from cqs.store.sqlite.data_dir import LOCK_NAME, list_files, list_marks, wal_fault
+from cqs.store.sqlite.data_dir import LOCK_NAME, is_unlocked, list_files, list_marks, wal_fault
 from cqs.store.sqlite.errors import IF_DAMAGED
 from cqs.store.sqlite.identity import HasThreads, IdentityFile, SqliteIdentities
 from cqs.store.sqlite.schema import FILE_NAME, raise_version
@@ -82,6 +82,9 @@ class SqliteBackend(Backend):
 
     async def _raise_version(self, version: int) -> None:
         await self._holder.executors.write(partial(raise_version, version=version))
+
+    def is_unused(self) -> bool:
+        return is_unlocked(self._folder)
 
     def has_data(self) -> bool:
         return self._file.exists() or bool(list_marks(self._folder))

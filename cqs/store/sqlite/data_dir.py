@@ -199,6 +199,15 @@ class DataDirectory:
             self._lock = None
 
 
+def is_unlocked(folder: Path) -> bool:
+    """False if a process holds the directory, or if this user can't tell. Takes a free lock for an instant."""
+    try:
+        with (folder / LOCK_NAME).open("r+b") as lock:
+            return files.lock(lock.fileno())
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
 def _is_alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)

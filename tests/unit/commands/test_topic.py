@@ -188,3 +188,13 @@ def test_answer_that_is_not_of_sns_is_named(status, is_lasting):
         client.call_sns("ListTopics")
 
     assert is_without_topics(raised.value) is is_lasting
+
+
+@pytest.mark.parametrize("suffix", ["", ".fifo"])
+async def test_fifo_flag_completes_the_names_of_topics_and_queues(shell, suffix):
+    assert await topic(shell, "create", f"t{suffix}", "--fifo") == f"{SNS}:t.fifo"
+    await shell.text("create", f"pay{suffix}", "--fifo", "--dead-letter", f"dead{suffix}")
+    await shell.text("create", "bill", "--fifo", "--dead-letter", f"{SQS}:dead.fifo")
+
+    for name in ("pay.fifo", "bill.fifo"):
+        assert f"{SQS}:dead.fifo" in await shell.text("set", name)

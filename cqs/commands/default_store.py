@@ -1,0 +1,17 @@
+"""For commands that open the store themselves, where a forgotten --data-dir selects the wrong one."""
+
+from __future__ import annotations
+
+import click
+
+from cqs.config import Config, Loaded
+from cqs.doctor.running_server import check_same_store
+from cqs.store.backend import Backend
+
+
+def warn_of_other_store(loaded: Loaded[Config], backend: Backend) -> bool:
+    """Warns if nothing names a data directory, and the running server does not use the default. True if it warned."""
+    found = check_same_store(loaded, backend) if loaded.origins["data_dir"] == "default" else None
+    if found is not None:
+        click.echo(f"cqs: {found.text}; {found.to_do}", err=True)
+    return found is not None

@@ -1,0 +1,14 @@
+"""The class of the commands that have subcommands."""
+
+from __future__ import annotations
+
+import click
+
+ALIASES = {"ls": "list", "list": "ls"}
+
+
+class AliasedGroup(click.Group):
+    """A group in which `ls` and `list` are the same command."""
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        return self.commands.get(cmd_name) or self.commands.get(ALIASES.get(cmd_name, cmd_name))
