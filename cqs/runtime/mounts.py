@@ -6,11 +6,16 @@ import platform
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 
 from cqs import __version__
+from cqs.admin.app import make_application
+from cqs.admin.console import About, make_console
+from cqs.admin.forms.message import FORM_BYTES_MAX as FORM_BYTES_MAX
+from cqs.admin.forms.parse import BadInput, TooLarge
+from cqs.admin.render.links import PREFIX
+from cqs.admin.state.recent_events import RecentEvents
 from cqs.api.admission import Admission
 from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
 from cqs.api.http.body import open_body
@@ -29,21 +34,6 @@ from cqs.runtime.banner import Banner
 from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
 from cqs.store.interface import Store
-
-if TYPE_CHECKING:  # static tools know the console only by the name of its folder
-    from admin.app import make_application
-    from admin.console import About, make_console
-    from admin.forms.message import FORM_BYTES_MAX as FORM_BYTES_MAX
-    from admin.forms.parse import BadInput, TooLarge
-    from admin.render.links import PREFIX
-    from admin.state.recent_events import RecentEvents
-else:
-    from cqs.admin.app import make_application
-    from cqs.admin.console import About, make_console
-    from cqs.admin.forms.message import FORM_BYTES_MAX as FORM_BYTES_MAX
-    from cqs.admin.forms.parse import BadInput, TooLarge
-    from cqs.admin.render.links import PREFIX
-    from cqs.admin.state.recent_events import RecentEvents
 
 Mounts = Mapping[str, web.Application]
 
