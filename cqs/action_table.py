@@ -44,6 +44,13 @@ class Action(msgspec.Struct, frozen=True):
     route: Literal["send", "queue", "none"]
     """Whether a zero-hop client calls the node for its sends, that for the queue, or the endpoint. The last is for
     actions that are rare, concern the node called, or return URLs with its host."""
+    short_form: Literal["send", "receive", "create", "publish", "find", "list", "none"]
+    """The short form of a user's policy, such as `--send`, that names it. Every form of its service names those with
+    `find` for its resources, and that with `list` for all. These cells and their order make a stored text, on which
+    all versions must agree, so a new row has `none`."""
+    user_policy: str
+    """What a user's policy, which names only AWS's actions, must allow. `same`: its `permission`. An extension has the
+    actions that it counts as, joined by `+`. `exempt`: the policy has no say. `refused`: no policy can allow it."""
 
     @property
     def permission(self) -> str:
@@ -68,125 +75,104 @@ def parse_table(text: str) -> dict[str, Action]:
 
 
 _OF_AWS = parse_table("""
-action                       permission              resource  role      grant admit  effect create repeat   route
-SendMessage                  own                     queue     operator  yes   size   atomic yes    fifo     send
-ReceiveMessage               own                     queue     operator  yes   poll   atomic yes    always   queue
-DeleteMessage                own                     queue     operator  yes   urgent atomic no     always   queue
-SendMessageBatch             SendMessage             queue     operator  yes   size   atomic yes    fifo     send
-DeleteMessageBatch           DeleteMessage           queue     operator  yes   urgent atomic no     always   queue
-ChangeMessageVisibilityBatch ChangeMessageVisibility queue     operator  yes   urgent atomic no     always   queue
-ChangeMessageVisibility      own                     queue     operator  yes   urgent atomic no     always   queue
-CreateQueue                  own                     new_queue operator  no    size   logged no     always   none
-ListQueues                   own                     account   read_only no    size   read   no     always   none
-GetQueueUrl                  own                     queue     read_only yes   size   read   yes    always   none
-GetQueueAttributes           own                     queue     read_only yes   size   read   yes    always   none
-SetQueueAttributes           own                     queue     operator  no    size   logged yes    always   none
-ListDeadLetterSourceQueues   own                     queue     read_only yes   size   read   no     always   none
-PurgeQueue                   own                     queue     operator  yes   size   logged no     never    none
-DeleteQueue                  own                     queue     operator  no    size   logged no     never    none
-TagQueue                     own                     queue     operator  no    size   logged no     always   none
-UntagQueue                   own                     queue     operator  no    size   logged no     always   none
-ListQueueTags                own                     queue     read_only no    size   read   no     always   none
-AddPermission                own                     queue     operator  no    size   logged no     never    none
-RemovePermission             own                     queue     operator  no    size   logged no     never    none
-StartMessageMoveTask         own                     queue     operator  no    size   logged no     commands none
-CancelMessageMoveTask        own                     queue     operator  no    size   logged no     never    none
-ListMessageMoveTasks         own                     queue     read_only no    size   read   no     always   none
-""")
+action                       permission              resource  role      grant admit  effect create repeat   route short   user_policy
+SendMessage                  own                     queue     operator  yes   size   atomic yes    fifo     send  send    same
+ReceiveMessage               own                     queue     operator  yes   poll   atomic yes    always   queue receive same
+DeleteMessage                own                     queue     operator  yes   urgent atomic no     always   queue receive same
+SendMessageBatch             SendMessage             queue     operator  yes   size   atomic yes    fifo     send  none    same
+DeleteMessageBatch           DeleteMessage           queue     operator  yes   urgent atomic no     always   queue none    same
+ChangeMessageVisibilityBatch ChangeMessageVisibility queue     operator  yes   urgent atomic no     always   queue none    same
+ChangeMessageVisibility      own                     queue     operator  yes   urgent atomic no     always   queue receive same
+CreateQueue                  own                     new_queue operator  no    size   logged no     always   none  create  same
+ListQueues                   own                     account   read_only no    size   read   no     always   none  list    same
+GetQueueUrl                  own                     queue     read_only yes   size   read   yes    always   none  find    same
+GetQueueAttributes           own                     queue     read_only yes   size   read   yes    always   none  find    same
+SetQueueAttributes           own                     queue     operator  no    size   logged yes    always   none  none    same
+ListDeadLetterSourceQueues   own                     queue     read_only yes   size   read   no     always   none  none    same
+PurgeQueue                   own                     queue     operator  yes   size   logged no     never    none  none    same
+DeleteQueue                  own                     queue     operator  no    size   logged no     never    none  none    same
+TagQueue                     own                     queue     operator  no    size   logged no     always   none  none    same
+UntagQueue                   own                     queue     operator  no    size   logged no     always   none  none    same
+ListQueueTags                own                     queue     read_only no    size   read   no     always   none  find    same
+AddPermission                own                     queue     operator  no    size   logged no     never    none  none    same
+RemovePermission             own                     queue     operator  no    size   logged no     never    none  none    same
+StartMessageMoveTask         own                     queue     operator  no    size   logged no     commands none  none    same
+CancelMessageMoveTask        own                     queue     operator  no    size   logged no     never    none  none    same
+ListMessageMoveTasks         own                     queue     read_only no    size   read   no     always   none  none    same
+""")  # noqa: E501
 EXTENSIONS = parse_table("""
-action              permission                   resource     role          grant admit  effect  create repeat   route
-PopMessages         ReceiveMessage+DeleteMessage queue        operator      yes   poll   atomic  no     never    queue
-PeekMessages        own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none
-GetMessage          own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none
-ResendMessage       own+ReceiveMessage           queue        operator      yes   page   partial no     never    none
-ChangeMessages      own                          queue        operator      no    page   logged  no     never    none
-ImportMessages      own                          queue        operator      no    size   partial no     never    none
-ContinueImport      ImportMessages               queue        operator      no    size   partial no     always   none
-ExportMessages      PeekMessages                 queue        read_only     yes   page   read    no     always   none
-ChangeLeases        own                          queue        operator      yes   urgent partial no     never    queue
-CancelMessages      own                          queue        operator      no    size   partial no     commands none
-ListTenants         own                          queue        read_only     no    size   read    no     always   none
-ListZones           own                          queue        read_only     no    size   read    no     always   none
-SetTenant           own                          queue        operator      no    size   logged  no     always   none
-PurgeZone           own                          queue        operator      no    size   logged  no     never    none
-DescribeShards      own                          queue        read_only     no    size   read    no     always   none
-PeekKeptCopies      own                          subscription read_only     no    page   read    no     always   none
-RedriveSubscription own                          subscription operator      no    size   logged  no     never    none
-PurgeKeptCopies     own                          subscription operator      no    size   logged  no     never    none
-HealthCheck         own                          account      read_only     no    urgent read    no     always   none
-GetNodeStatistics   own                          account      read_only     no    size   read    no     always   none
-DrainNode           own                          server       operator      no    urgent logged  no     always   none
-DescribeCluster     own                          account      read_only     no    size   read    no     always   none
-ListRedisServers    own                          server       administrator no    size   read    no     always   none
-AddRedisServer      own                          server       administrator no    size   logged  no     never    none
-RemoveRedisServer   own                          server       administrator no    size   logged  no     never    none
-ListUsers           own                          user         administrator no    size   read    no     always   none
-AddUser             own                          user         administrator no    size   logged  no     never    none
-SetPassword         own                          user         administrator no    size   logged  no     always   none
-SetRole             own                          user         administrator no    size   logged  no     always   none
-AddRestrictedUser   own                          user         administrator no    size   logged  no     never    none
-SetUserPolicy       own                          user         administrator no    size   logged  no     always   none
-CheckAccess         own                          user         administrator no    size   read    no     always   none
-SetUserEnabled      own                          user         administrator no    size   logged  no     always   none
-DropUser            own                          user         administrator no    size   logged  no     never    none
-AddKey              own                          user         administrator no    size   logged  no     never    none
-SetKeyEnabled       own                          user         administrator no    size   logged  no     always   none
-DropKey             own                          user         administrator no    size   logged  no     never    none
-ResealKeys          own                          server       administrator no    size   logged  no     never    none
-""")
+action              permission                   resource     role          grant admit  effect  create repeat   route short user_policy
+PopMessages         ReceiveMessage+DeleteMessage queue        operator      yes   poll   atomic  no     never    queue none  ReceiveMessage+DeleteMessage
+PeekMessages        own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none  none  ReceiveMessage
+GetMessage          own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none  none  ReceiveMessage
+ResendMessage       own+ReceiveMessage           queue        operator      yes   page   partial no     never    none  none  ReceiveMessage
+ChangeMessages      own                          queue        operator      no    page   logged  no     never    none  none  ReceiveMessage
+ImportMessages      own                          queue        operator      no    size   partial no     never    none  none  SendMessage
+ContinueImport      ImportMessages               queue        operator      no    size   partial no     always   none  none  SendMessage
+ExportMessages      PeekMessages                 queue        read_only     yes   page   read    no     always   none  none  ReceiveMessage
+ChangeLeases        own                          queue        operator      yes   urgent partial no     never    queue none  ReceiveMessage
+CancelMessages      own                          queue        operator      no    size   partial no     commands none  none  DeleteMessage
+ListTenants         own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
+ListZones           own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
+SetTenant           own                          queue        operator      no    size   logged  no     always   none  none  SetQueueAttributes
+PurgeZone           own                          queue        operator      no    size   logged  no     never    none  none  PurgeQueue
+DescribeShards      own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
+PeekKeptCopies      own                          subscription read_only     no    page   read    no     always   none  none  Subscribe
+RedriveSubscription own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Publish
+PurgeKeptCopies     own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Unsubscribe
+HealthCheck         own                          account      read_only     no    urgent read    no     always   none  none  exempt
+GetNodeStatistics   own                          account      read_only     no    size   read    no     always   none  none  GetQueueAttributes
+DrainNode           own                          server       operator      no    urgent logged  no     always   none  none  refused
+DescribeCluster     own                          account      read_only     no    size   read    no     always   none  none  exempt
+ListRedisServers    own                          server       administrator no    size   read    no     always   none  none  refused
+AddRedisServer      own                          server       administrator no    size   logged  no     never    none  none  refused
+RemoveRedisServer   own                          server       administrator no    size   logged  no     never    none  none  refused
+ListUsers           own                          user         administrator no    size   read    no     always   none  none  refused
+AddUser             own                          user         administrator no    size   logged  no     never    none  none  refused
+SetPassword         own                          user         administrator no    size   logged  no     always   none  none  refused
+SetRole             own                          user         administrator no    size   logged  no     always   none  none  refused
+AddRestrictedUser   own                          user         administrator no    size   logged  no     never    none  none  refused
+SetUserPolicy       own                          user         administrator no    size   logged  no     always   none  none  refused
+CheckAccess         own                          user         administrator no    size   read    no     always   none  none  refused
+SetUserEnabled      own                          user         administrator no    size   logged  no     always   none  none  refused
+DropUser            own                          user         administrator no    size   logged  no     never    none  none  refused
+AddKey              own                          user         administrator no    size   logged  no     never    none  none  refused
+SetKeyEnabled       own                          user         administrator no    size   logged  no     always   none  none  refused
+DropKey             own                          user         administrator no    size   logged  no     never    none  none  refused
+ResealKeys          own                          server       administrator no    size   logged  no     never    none  none  refused
+""")  # noqa: E501
 """CQS's own, which are called as actions of SQS."""
 SQS = _OF_AWS | EXTENSIONS
 SNS = parse_table("""
-action                    permission resource     role      grant admit effect  create repeat   route
-Publish                   own        topic        operator  yes   size  partial no     never    none
-PublishBatch              Publish    topic        operator  yes   size  partial no     never    none
-CreateTopic               own        new_topic    operator  no    size  logged  no     commands none
-DeleteTopic               own        topic        operator  yes   size  logged  no     never    none
-ListTopics                own        account      read_only no    size  read    no     always   none
-GetTopicAttributes        own        topic        read_only yes   size  read    no     always   none
-SetTopicAttributes        own        topic        operator  yes   size  logged  no     always   none
-TagResource               own        topic        operator  no    size  logged  no     never    none
-UntagResource             own        topic        operator  no    size  logged  no     commands none
-ListTagsForResource       own        topic        read_only yes   size  read    no     always   none
-AddPermission             own        topic        operator  yes   size  logged  no     never    none
-RemovePermission          own        topic        operator  yes   size  logged  no     never    none
-Subscribe                 own        topic        operator  yes   size  logged  no     commands none
-ConfirmSubscription       own        token        read_only no    size  logged  no     never    none
-Unsubscribe               own        subscription operator  no    size  logged  no     never    none
-ListSubscriptions         own        account      read_only no    size  read    no     always   none
-ListSubscriptionsByTopic  own        topic        read_only yes   size  read    no     always   none
-GetSubscriptionAttributes own        subscription read_only no    size  read    no     always   none
-SetSubscriptionAttributes own        subscription operator  no    size  logged  no     always   none
-""")
+action                    permission resource     role      grant admit effect  create repeat   route short   user_policy
+Publish                   own        topic        operator  yes   size  partial no     never    none  publish same
+PublishBatch              Publish    topic        operator  yes   size  partial no     never    none  none    same
+CreateTopic               own        new_topic    operator  no    size  logged  no     commands none  none    same
+DeleteTopic               own        topic        operator  yes   size  logged  no     never    none  none    same
+ListTopics                own        account      read_only no    size  read    no     always   none  list    same
+GetTopicAttributes        own        topic        read_only yes   size  read    no     always   none  find    same
+SetTopicAttributes        own        topic        operator  yes   size  logged  no     always   none  none    same
+TagResource               own        topic        operator  no    size  logged  no     never    none  none    same
+UntagResource             own        topic        operator  no    size  logged  no     commands none  none    same
+ListTagsForResource       own        topic        read_only yes   size  read    no     always   none  none    same
+AddPermission             own        topic        operator  yes   size  logged  no     never    none  none    same
+RemovePermission          own        topic        operator  yes   size  logged  no     never    none  none    same
+Subscribe                 own        topic        operator  yes   size  logged  no     commands none  none    same
+ConfirmSubscription       own        token        read_only no    size  logged  no     never    none  none    exempt
+Unsubscribe               own        subscription operator  no    size  logged  no     never    none  none    same
+ListSubscriptions         own        account      read_only no    size  read    no     always   none  none    same
+ListSubscriptionsByTopic  own        topic        read_only yes   size  read    no     always   none  none    same
+GetSubscriptionAttributes own        subscription read_only no    size  read    no     always   none  none    same
+SetSubscriptionAttributes own        subscription operator  no    size  logged  no     always   none  none    same
+""")  # noqa: E501
 STS = parse_table("""
-action            permission resource role      grant admit effect create repeat route
-GetCallerIdentity own        none     read_only no    size  read   no     always none
+action            permission resource role      grant admit effect create repeat route short user_policy
+GetCallerIdentity own        none     read_only no    size  read   no     always none  none  exempt
 """)
 ACTIONS = STS | SNS | SQS
 """By name alone. Rows of one name differ only in `resource` and `is_grantable`; this has that of SQS."""
 AWS_ACTIONS = {"sqs": _OF_AWS, "sns": SNS}
-UNRESTRICTED = frozenset({"HealthCheck", "DescribeCluster", "GetCallerIdentity", "ConfirmSubscription"})
-"""A user's policy has no say in these."""
-_COUNTS_AS = {
-    "PopMessages": ("sqs:ReceiveMessage", "sqs:DeleteMessage"),
-    "PeekMessages": ("sqs:ReceiveMessage",),
-    "GetMessage": ("sqs:ReceiveMessage",),
-    "ResendMessage": ("sqs:ReceiveMessage",),
-    "ChangeMessages": ("sqs:ReceiveMessage",),
-    "ChangeLeases": ("sqs:ReceiveMessage",),
-    "ImportMessages": ("sqs:SendMessage",),
-    "CancelMessages": ("sqs:DeleteMessage",),
-    "ListTenants": ("sqs:GetQueueAttributes",),
-    "ListZones": ("sqs:GetQueueAttributes",),
-    "DescribeShards": ("sqs:GetQueueAttributes",),
-    "GetNodeStatistics": ("sqs:GetQueueAttributes",),
-    "SetTenant": ("sqs:SetQueueAttributes",),
-    "PurgeZone": ("sqs:PurgeQueue",),
-    "PeekKeptCopies": ("sns:Subscribe",),
-    "RedriveSubscription": ("sns:Subscribe", "sns:Publish"),
-    "PurgeKeptCopies": ("sns:Subscribe", "sns:Unsubscribe"),
-}
-"""A user's policy names only AWS's actions. An extension that is missing here is refused to every user with one."""
+UNRESTRICTED = frozenset(name for name, row in ACTIONS.items() if row.user_policy == "exempt")
 _RANKS = {Role.READ_ONLY: 0, Role.OPERATOR: 1, Role.ADMINISTRATOR: 2}
 
 
@@ -197,9 +183,11 @@ def is_in_role(role: Role, action: str) -> bool:
 def list_needed(action: str, service: str = "") -> tuple[str, ...]:
     """What a user's policy must allow on the action's main resource; nothing = no policy can allow it. `service` tells
     apart the actions that SQS and SNS both have."""
-    permission = ACTIONS[action].permission
-    if permission in EXTENSIONS:
-        return _COUNTS_AS.get(permission, ())
+    row = ACTIONS[action]
+    if action in EXTENSIONS:
+        names, service = row.user_policy.split("+"), ""
+    else:
+        names = [row.permission]
     return tuple(
-        f"{one}:{permission}" for one, rows in AWS_ACTIONS.items() if permission in rows and service in ("", one)
+        f"{one}:{name}" for name in names for one, rows in AWS_ACTIONS.items() if name in rows and service in ("", one)
     )

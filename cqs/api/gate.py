@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from cqs.action_table import UNRESTRICTED, Action, list_needed
+from cqs.action_table import AWS_ACTIONS, UNRESTRICTED, Action, list_needed
 from cqs.api.actions.sns.lookup import find_topic
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_identity, refuse
@@ -32,7 +32,7 @@ _CHECKED_BY_ACTION = (
 )
 """These name their resource in a way of their own."""
 _TOPIC_MEMBERS = ("topic_arn", "target_arn", "resource_arn")
-_LISTS = {"ListQueues": "sqs", "ListTopics": "sns", "ListSubscriptions": "sns"}
+_LISTS = {name: service for service, rows in AWS_ACTIONS.items() for name in rows if rows[name].resource == "account"}
 
 
 async def authorize_request(context: Context, row: Action, request: Shape) -> None:

@@ -4,6 +4,7 @@
 """
 
 import json
+import re
 import sys
 
 import pytest
@@ -50,6 +51,19 @@ def check_shop(server, key):
     for action, queue, more in (("SendMessage", "payroll", {"MessageBody": "x"}), ("ReceiveMessage", "orders-eu", {})):
         with pytest.raises(Rejected, match=f"sqs:{action.lower()} on resource: .*:{queue} because no identity-based"):
             server.call(action, queue, key, **more)
+
+
+def test_short_forms_give_the_texts_that_were_released():
+    """Those of 0.5.0. With another text, each version would take the other's users file for edited."""
+    released = json.loads((HERE / "short_forms.json").read_bytes())
+
+    assert {forms: compose([], {form: ["orders"] for form in forms.split()}) for forms in released} == released
+
+
+def test_no_sample_spells_its_key_like_one_of_aws():
+    texts = {path.parent.name: path.read_text("utf-8") for path in SAMPLES.glob("*/expected.json")}
+
+    assert texts and [name for name, text in texts.items() if re.search("AKIA[A-Z0-9]{16}", text)] == []
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from cqs import action_table
-from cqs.action_table import ACTIONS, EXTENSIONS, SQS, is_in_role, parse_table
+from cqs.action_table import ACTIONS, EXTENSIONS, SQS, UNRESTRICTED, is_in_role, list_needed, parse_table
 from cqs.admin.routes import ROUTES, Page
 from cqs.admin.security.roles import MANAGE
 from cqs.api import families, operations
@@ -19,7 +19,7 @@ from tests.unit.sources import ROOT
 
 TABLES = {family.signing_name: getattr(action_table, family.signing_name.upper()) for family in families.FAMILIES}
 RECORDED = list(csv.DictReader((ROOT / "tests/data/actions.csv").read_text(encoding="utf-8").splitlines()))
-ROW = "CountSheep own queue read_only no size read no always none"
+ROW = "CountSheep own queue read_only no size read no always none none GetQueueAttributes"
 
 
 def test_table_agrees_with_the_record():
@@ -87,6 +87,19 @@ def test_form_of_an_action_is_authorized_like_it():
             assert set(row.permissions) <= table.keys(), row.name
             main = table[row.permission]
             assert (row.resource, row.role, row.is_grantable) == (main.resource, main.role, main.is_grantable), row.name
+            assert row.user_policy == main.user_policy, row.name
+
+
+def test_extension_counts_as_actions_of_aws_and_those_as_themselves():
+    for name, row in ACTIONS.items():
+        if name not in EXTENSIONS:
+            assert row.user_policy in ("same", "exempt"), name
+        elif row.user_policy not in ("exempt", "refused"):
+            assert [one.partition(":")[2] for one in list_needed(name)] == row.user_policy.split("+"), name
+
+
+def test_no_further_action_is_exempt_from_a_users_policy():
+    assert sorted(UNRESTRICTED) == ["ConfirmSubscription", "DescribeCluster", "GetCallerIdentity", "HealthCheck"]
 
 
 def test_rows_of_one_name_agree_where_the_family_is_not_known():

@@ -38,14 +38,6 @@ SHORT_FORMS = {
     "publish": "Publish to these topics.",
     "work": "Run `cqs work` on these pools.",
 }
-_FINDING = ("sqs:GetQueueUrl", "sqs:GetQueueAttributes", "sqs:ListQueueTags")
-_ACTIONS_OF = {
-    "send": ("sqs:SendMessage", *_FINDING),
-    "receive": ("sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:ChangeMessageVisibility", *_FINDING),
-    "create": ("sqs:CreateQueue", *_FINDING),
-    "publish": ("sns:Publish", "sns:GetTopicAttributes"),
-}
-_LISTING = {"sqs": "sqs:ListQueues", "sns": "sns:ListTopics"}
 _NAME = re.compile(r"[A-Za-z0-9_.*?-]{1,256}")
 _ACTION = re.compile(r"\*|[a-z0-9*?-]+:[a-z0-9*?]+")
 _RESOURCE = re.compile(r"arn:aws:(sqs|sns):[a-z0-9*?-]+:([0-9]{12}|[0-9?]*\*[0-9*?]*):[A-Za-z0-9_.*?-]+")
@@ -107,14 +99,19 @@ def _expand(names: Mapping[str, Sequence[str]]) -> list[parser.Json]:
     implied = {"send": worked + dead, "receive": worked, "create": worked + dead, "publish": []}
     statements: list[parser.Json] = []
     listing = set()
-    for form, actions in _ACTIONS_OF.items():
-        service = actions[0][:3]
+    for form in implied:
+        service = "sns" if form == "publish" else "sqs"
+        actions = _list_actions(service, form) + _list_actions(service, "find")
         if arns := [f"arn:aws:{service}:*:*:{name}" for name in dict.fromkeys([*names.get(form, ()), *implied[form]])]:
-            statements.append({"Sid": form.capitalize(), "Effect": "Allow", "Action": list(actions), "Resource": arns})
-            listing.add(_LISTING[service])
+            statements.append({"Sid": form.capitalize(), "Effect": "Allow", "Action": actions, "Resource": arns})
+            listing.update(_list_actions(service, "list"))
     if listing:
         statements.append({"Sid": "List", "Effect": "Allow", "Action": sorted(listing), "Resource": "*"})
     return statements
+
+
+def _list_actions(service: str, short_form: str) -> list[str]:
+    return [f"{service}:{name}" for name, row in AWS_ACTIONS[service].items() if row.short_form == short_form]
 
 
 def _write(given: Sequence[parser.Json | None]) -> str:
