@@ -176,7 +176,7 @@ def test_a_cluster_that_signs_needs_a_master_key(folder: str) -> None:
     [
         ([], "", "ok", NAMES),
         (["--requirepass", PASSWORD], f":{PASSWORD}@", "ok", NAMES),
-        (["--requirepass", PASSWORD], ":wrong@", "error", "the user or password is wrong"),
+        (["--requirepass", PASSWORD], f":not-{PASSWORD}@", "error", "the user or password is wrong"),
         (["--requirepass", PASSWORD], "", "error", "it requires a password and none is given"),
         ([], f":{PASSWORD}@", "error", "a password is given but the server has none"),
         (["--replicaof", "127.0.0.1", "1"], "", "error", "it is a replica"),

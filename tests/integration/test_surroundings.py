@@ -53,7 +53,7 @@ def test_redis_that_is_not_there_costs_nothing_but_speed(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("options", "login", "words"),
     [
-        (["--requirepass", "hush"], ":wrong@", ": the user or password is wrong"),
+        (["--requirepass", "hush"], ":not-hush@", ": the user or password is wrong"),
         (["--requirepass", "hush"], "", ": it requires a password and none is given"),
         (["--replicaof", "127.0.0.1", "1"], "", ": it is a replica"),
         (["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"], "", "maxmemory-policy is allkeys-lru"),
@@ -76,7 +76,7 @@ def test_redis_that_is_not_in_order_is_told_and_served_without(
     assert (status, told["status"]) == (200, "degraded"), "from the first answer on"
     assert trouble.startswith("Redis ") and f"127.0.0.1:{port}: " in trouble
     assert words in trouble
-    assert "wrong@" not in trouble
+    assert "hush" not in trouble
     assert "can't be reached" not in trouble and trouble.count(f"{port}") == 1
 
 

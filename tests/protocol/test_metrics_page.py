@@ -86,6 +86,7 @@ async def test_only_fifo_queues_have_fifo_series_and_only_standard_ones_noisy_gr
         told = await node.scrape()
 
     assert told['cqs_groups_in_flight{queue="orders.fifo"}'] == 1
+    assert told["cqs_noisy_groups" + QUEUE] == 0
     assert 'cqs_noisy_groups{queue="orders.fifo"}' not in told
     assert "cqs_groups_in_flight" + QUEUE not in told
     assert "cqs_messages_deduplicated_total" + QUEUE not in told

@@ -252,7 +252,7 @@ async def test_server_without_the_command_auth_does_not_get_the_password_into_th
 
 
 async def test_wrong_password_is_told_in_words(guarded: RedisProcess) -> None:
-    link = link_to(Address(path=guarded.path, password="wrong"))
+    link = link_to(Address(path=guarded.path, password="closesesame"))
     await link.start()
 
     with pytest.raises(CacheUnavailable, match="the user or password is wrong") as caught:
