@@ -13,6 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from deploy.cluster.ports import ends_with_parent
 from tests.cassandra_server import brief_java
 from tests.integration.process import ROOT
 from tests.integration.transcript import is_as_shown, read_steps
@@ -30,6 +31,7 @@ def terminal(command: str, environment: dict[str, str]) -> Iterator[IO[str]]:
     with subprocess.Popen(
         ["bash", "-c", command],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT, env=env, start_new_session=True,
+        preexec_fn=ends_with_parent(signal.SIGTERM),
     ) as shell:  # fmt: skip
         assert shell.stdout is not None
         try:
