@@ -63,9 +63,10 @@ soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audite
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
-	for name in pickup jobs transactions; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in calls scaling cluster_cost counts.growth replicated backlog overload shards.ramp zero_hop hint paper; do $(PY) -m benchmarks.$$name || exit; done
+bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
+	$(PY) -m benchmarks.replicated --servers pair sqlite pgmq rabbitmq rabbitmq-prefetch
+	$(PY) -m benchmarks.pools.jobs --jobs 3000
+	for name in cluster_cost paper; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)
