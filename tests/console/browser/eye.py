@@ -26,7 +26,7 @@ _FIND_SQUEEZED = r"""() => {
     }
     return found;
 }"""
-_FIND_OFF_SCREEN = """() => [...document.querySelectorAll("td button, td .button")]
+_FIND_OFF_SCREEN = """() => [...document.querySelectorAll("td button, td .button, .tabs a")]
     .filter(button => button.getBoundingClientRect().right > document.documentElement.clientWidth)
     .map(button => button.textContent)"""
 
@@ -74,7 +74,7 @@ class Eye:
         return [f"{self.page.url}: {word} is squeezed" for word in self.page.evaluate(_FIND_SQUEEZED)]
 
     def find_off_screen(self) -> list[str]:
-        """Returns the buttons that can be seen only by scrolling a table sideways."""
+        """Returns the tabs and the buttons of rows that can be seen only by scrolling sideways."""
         return [f"{self.page.url}: {label} is off the screen" for label in self.page.evaluate(_FIND_OFF_SCREEN)]
 
     def accessibility(self, axe: str) -> list[str]:
