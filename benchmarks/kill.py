@@ -1,4 +1,4 @@
-"""What a kill -9 costs on each server, as its clients see it: the figures in docs/guides/audit.md.
+"""What a kill -9 costs on each server, as its clients see it.
 
     python -m benchmarks.kill [SERVER …]
 
