@@ -7,6 +7,7 @@ import socket
 
 import pytest
 from click.testing import CliRunner
+from structlog.testing import capture_logs
 
 from cqs.api.auth.access import OpenAccess
 from cqs.api.request import Head, Request
@@ -19,7 +20,8 @@ from tests.protocol.measured import measured
 async def env(port: int, *flags: str, key: str | None = None) -> tuple[dict[str, str], str]:
     """Returns the exports and standard error."""
     environ = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": key}
-    result = await asyncio.to_thread(CliRunner().invoke, cli, ["env", "--port", str(port), *flags], None, environ)
+    with capture_logs():  # The server shares this process, and would log refusals to the command's output.
+        result = await asyncio.to_thread(CliRunner().invoke, cli, ["env", "--port", str(port), *flags], None, environ)
     assert result.exit_code == 0, result.output
     return dict(line.removeprefix("export ").split("=") for line in result.stdout.splitlines()), result.stderr
 
