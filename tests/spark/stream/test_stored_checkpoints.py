@@ -9,7 +9,13 @@ from tests.spark.streams import run
 
 @pytest.mark.parametrize(
     "release",
-    ["f086ad4", *(pytest.param(name, marks=pytest.mark.extended) for name in ("version-2", "e94bc4af", "version-3"))],
+    [
+        "f086ad4",
+        *(
+            pytest.param(name, marks=pytest.mark.extended)
+            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3")
+        ),
+    ],
 )
 def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
     expected = copy_stream(release, tmp_path)
