@@ -1,4 +1,4 @@
-"""The chart at the top of the benchmarks page, as SVG: a group of bars for each scenario, a bar for each server."""
+"""The chart of the benchmarks page, as SVG: a group of bars for each scenario, a bar for each server."""
 
 from __future__ import annotations
 

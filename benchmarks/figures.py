@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from statistics import geometric_mean, median, stdev
 
 from benchmarks.results import Memory, Run, Sample
+from benchmarks.scenarios import SATURATING_RATE, SCENARIOS
 
 DEFAULT_AGAINST = "elasticmq"
 
@@ -79,6 +80,8 @@ class Cell:
 
 def leading_metric(cell: Cell) -> Metric:
     """Returns the metric that the scenario is meant to measure."""
+    if cell.scenario in SCENARIOS and SCENARIOS[cell.scenario].rate == SATURATING_RATE:
+        return THROUGHPUT
     mode = cell.samples[0].load.mode
     return {"rate": P99, "idle": CPU_PERCENT}.get(mode, THROUGHPUT)
 

@@ -2,7 +2,7 @@
 
 Combines K in {1, 4, 16, 64, 256, auto} with 1 to 64 receivers on four nodes without a cache, and measures duplicates,
 collisions, displacement (docs/reference/audit.md) and throughput. Time is simulated (`benchmarks.hint_nodes`), so a
-seed gives the same figures on every machine. Writes benchmarks/results/hint.json, which `benchmarks.report` reads.
+seed gives the same figures on every machine. Writes benchmarks/results/hint.json.
 """
 
 from __future__ import annotations

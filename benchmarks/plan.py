@@ -1,4 +1,4 @@
-"""The runs behind docs/design/benchmarks.md: `make bench-page`, or `python -m benchmarks.plan [--only NAME …]`.
+"""Named runs of servers: `python -m benchmarks.plan [--only NAME …]`. docs/design/benchmarks.md shows `core`.
 
 Each run is one command with one file of raw results, in which its servers took turns; `all` has all of them. The other
 runs are separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
@@ -22,8 +22,8 @@ from benchmarks.fleet import say
 _SLOW_TO_FILL = ("--servers", "cqs", "--window", "2.5", "--repetitions", "3")
 PLAN: dict[str, tuple[str, ...]] = {
     "core": (
-        *("benchmarks", "--only", "mixed-64x1", "mixed-64x10", "mixed-16x10", "mixed-1x1", "rate-2000"),
-        *("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2"),
+        *("benchmarks", "--only", "mixed-1x1", "mixed-16x1", "mixed-64x1", "mixed-64x10", "body-65536", "queues-1000"),
+        *("body-1048576", "long-polls", "fifo-queues", "rate-500", "--window", "2", "--jvm-warm", "420"),
     ),
     "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", "--window", "1.5", "--repetitions", "10"),
     "matrix": (
@@ -49,13 +49,12 @@ PLAN: dict[str, tuple[str, ...]] = {
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
-_COMPARED = ("core", "matrix", "memory", "memory-million")
-_ON_PAGE = (*_COMPARED, "deep", "queues")
+_ON_PAGE = ("core",)
 
 
 def list_results() -> list[Path]:
     """Returns the stored results that the page compares with other servers."""
-    return [path for name in _COMPARED if (path := results.FOLDER / f"{name}.json").exists()]
+    return [path for name in _ON_PAGE if (path := results.FOLDER / f"{name}.json").exists()]
 
 
 def main(given: Sequence[str] | None = None) -> int:

@@ -10,6 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 _KB = 1024
+SATURATING_RATE = 1_000_000
+"""More than any server accepts, so that senders never pause."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,6 +120,7 @@ _RATE = Scenario(
     rate=2000,
     wait_s=1,
 )
+_LOW_RATE = replace(_RATE, name="rate-500", title="sends at 500 messages/s", rate=500)
 _POLLERS = Scenario(
     name="pollers-1000", title="1,000 idle long pollers", mode="idle", pollers=1000, warm_up_s=3.0, duration_s=15.0
 )
@@ -128,7 +131,7 @@ _LONG_POLLS = Scenario(
     clients=20,
     receivers=80,
     queues=10,
-    rate=1_000_000,
+    rate=SATURATING_RATE,
     wait_s=1,
 )
 _FIFO_QUEUES = replace(
@@ -163,7 +166,7 @@ _MATRIX = [
         for groups in (1, 1_000)
     ),
     *(_send(1), _send(10), _receive(1, 50_000), _receive(10, 100_000)),
-    *(_RATE, _POLLERS, _LONG_POLLS, _FIFO_QUEUES),
+    *(_LOW_RATE, _RATE, _POLLERS, _LONG_POLLS, _FIFO_QUEUES),
 ]  # fmt: skip
 _ZDMQ = [
     replace(

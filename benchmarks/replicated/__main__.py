@@ -1,7 +1,10 @@
 """A pair on PostgreSQL against SQLite, pgmq, RabbitMQ and the cluster, in rounds in which they take turns.
 
 The load: 10 queues, each with two senders and two receivers; 1 KiB, one message a call. A message counts when it has
-been sent, received and deleted. docs/design/benchmarks.md describes the contestants and the columns.
+been sent, received and deleted. docs/design/benchmarks.md describes the columns and most contestants.
+
+In `pair-1ms`, a proxy adds at least a millisecond to each round trip to the database. `cluster` is that of `make
+cluster`. The FIFO rows have 101 groups. All contestants run throughout, so an idle cluster lowers the others' rates.
 """
 
 from __future__ import annotations

@@ -105,6 +105,11 @@ def test_page_marks_a_faster_peer_and_one_with_shorter_times() -> None:
     assert row_against_peers("rate-2000", "rate") == ["10 ms (p99)", "**2.00**", "0.50", "1.00"]
 
 
+@pytest.mark.parametrize("scenario", ["long-polls", "fifo-queues"])
+def test_senders_that_never_pause_are_compared_by_throughput(scenario: str) -> None:
+    assert row_against_peers(scenario, "rate") == ["100", "**0.50**", "2.00", "1.00"]
+
+
 def test_page_names_the_machine_and_the_python_of_each_run(tmp_path) -> None:
     measured = run_of(sample("cqs", 0, 100, scenario="mixed-64x1"))
     measured.machine = {"processor": "Z80", "python": "3.99.1"}
