@@ -31,7 +31,8 @@ def check_keys(loaded: Loaded[Config], stored: Identities) -> Iterator[Finding]:
         yield from _check_data_dir(loaded)
     if has_dropped_encryption(config, stored):
         yield error("encrypt_messages", PLAIN_TEXT, IF_PLAIN_TEXT)
-    if any(find_cipher(config).is_damaged(*key) for key in list_sealing_keys(stored)):
+    master = find_cipher(config)
+    if any(master.is_damaged(*key) for key in list_sealing_keys(stored)):
         to_do = "restore a backup, or subscribe the webhooks that have passwords again"
         yield warning("store", "a key of the server's own secrets is damaged", to_do)
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import http.client
 import json
-import ssl
 from contextlib import closing, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
 from cqs.doctor.endpoint_checks import CHECK_BALANCER
+from cqs.doctor.running_server import build_unverified_context
 from cqs.util.finding import Finding, error, ok, warning
 
 ANSWER_S_MAX = 10.0
@@ -39,9 +39,7 @@ def _ask_accepting(url: str) -> tuple[int, dict[str, Any]]:
     parts = urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc, timeout=ANSWER_S_MAX)
     if parts.scheme == "https":
-        trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(parts.netloc, timeout=ANSWER_S_MAX, context=trusting)
+        connection = http.client.HTTPSConnection(parts.netloc, timeout=ANSWER_S_MAX, context=build_unverified_context())
     with closing(connection):
         connection.request("GET", parts.path.rstrip("/") + "/accepting")
         with connection.getresponse() as answer:

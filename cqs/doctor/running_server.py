@@ -23,10 +23,16 @@ from cqs.util.net import parse_address
 ANSWER_S_MAX = 5.0
 
 
+def build_unverified_context() -> ssl.SSLContext:
+    """A TLS context that takes any certificate. Only for requests that carry no secret."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 def ask_readiness(url: str) -> dict[str, Any] | None:
     """None unless a CQS server answers at the address."""
-    trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
+    trusting = build_unverified_context()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     with suppress(OSError, ValueError, http.client.HTTPException):
         try:
