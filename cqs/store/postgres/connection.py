@@ -36,6 +36,8 @@ _FACTS = """SELECT pg_backend_pid(), current_setting('transaction_read_only') = 
 _LIFT_TIMEOUTS = """SELECT set_config(name, '0', false) FROM unnest(
     '{statement_timeout,transaction_timeout,idle_session_timeout,idle_in_transaction_session_timeout}'::text[]
 ) AS name WHERE current_setting(name, true) <> '0'"""
+_JIT_OFF_FOR_CALL = "WHERE (SELECT set_config('jit', 'off', true)) IS NOT NULL"
+"""Runs before the function. With an inherited planner setting, compiling a heartbeat can take longer than a lease."""
 _FIND_TIMEOUT = """SELECT min(name) FROM unnest('{statement_timeout,transaction_timeout}'::text[]) AS name
     WHERE current_setting(name, true)::interval BETWEEN '1ms' AND '59s'"""
 _NOTIFY = "DO $$ BEGIN PERFORM set_config('client_min_messages', 'notice', true); RAISE NOTICE 'cqs'; END $$"
@@ -88,7 +90,7 @@ async def _check_host(driver: asyncpg.Connection, host: Host) -> Session:
         await driver.execute(change)
     if not is_direct:
         return Session(False, await _check_pooler(driver, host))
-    await driver.execute(_LIFT_TIMEOUTS)
+    await driver.execute(f"SET jit = off; {_LIFT_TIMEOUTS}")
     await driver.fetch(_ARRAY_TYPES)  # What can fail should fail here, where a rehearsal sees it.
     return Session(True)
 
@@ -237,7 +239,7 @@ class Connection:
         marks = ", ".join(f"${number + 1}" for number in range(len(values)))
         sql = f'SELECT * FROM "{self._database.schema}".{function}({marks})'
         if self._statements is None:
-            return cast(Rows, await driver.fetch(sql, *values))
+            return cast(Rows, await driver.fetch(f"{sql} {_JIT_OFF_FOR_CALL}", *values))
         if sql not in self._statements:
             self._statements[sql] = await driver.prepare(sql)
         return cast(Rows, await self._statements[sql].fetch(*values))

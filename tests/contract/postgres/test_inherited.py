@@ -98,6 +98,15 @@ async def test_the_store_works_whatever_is_inherited(make_home, postgres, make):
     assert await (await home.crash(store)).list_nonempty() == [fifo.storage_id]
 
 
+async def test_no_function_is_compiled(make_home, postgres):
+    home = make_home(postgres, ODD)
+    connection = (await home.join())._connection
+    body = "BEGIN RETURN current_setting('jit'); END"
+    await connection.run_script(f"CREATE FUNCTION {home.schema}.show_jit() RETURNS text LANGUAGE plpgsql AS $${body}$$")
+
+    assert [jit for (jit,) in await connection.call("show_jit")] == ["off"]
+
+
 async def test_timeouts_are_lifted_or_else_reported(make_home, postgres):
     home = make_home(postgres, TIMEOUTS)
     joined = await home.join()
