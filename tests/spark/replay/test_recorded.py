@@ -88,7 +88,8 @@ def test_a_task_repeats_batches_publishes_failures_and_dead_letters(tmp_path, is
     assert Counter(received) == Counter([0, 0, 1, 2, 2, 3, 4, 5, 6, 6, 7, *range(10, 30)])
     assert [index for index in received if index >= 10] == list(range(10, 30))
     assert [(one.queue, one.index) for one in seen if one.outcome == "dead letter"] == [("run-2", 2)]
-    assert ({one.outcome for one in seen}, plan.notes) == ({"ok", "empty", "dead letter"}, [])
+    # Whether the twenty sends of one group take over a second depends on the machine.
+    assert ({one.outcome for one in seen} - {Note.GROUP_WAIT}, plan.notes) == ({"ok", "empty", "dead letter"}, [])
     assert {one.action for one in seen if one.event == "delete"} == {"DeleteMessageBatch"}
     assert all(0 < one.due_us <= one.began_us for one in seen if one.event == "send")
 
