@@ -146,6 +146,10 @@ class SealingKeys(msgspec.Struct, frozen=True):
     """Each is encrypted with a master key."""
 
 
+class RewrappedKeys(SealingKeys, frozen=True):
+    """Sealing keys to save in place of as many stored ones. No other save removes a key."""
+
+
 class DataKey(msgspec.Struct, frozen=True, kw_only=True):
     """Encrypts messages (`cqs.auth.key_ring`). `sealed` is the key, encrypted with the master key."""
 

@@ -69,6 +69,7 @@ from cqs.runtime.tls import Certificate, load_certificate
 from cqs.runtime.webhook_client import WebhookClient
 from cqs.service import revisibility
 from cqs.service.datacenters import reconciliation
+from cqs.service.datacenters.identities import reload_identities
 from cqs.service.engine import Engine
 from cqs.service.moves import runner as move_runner
 from cqs.service.shards import autoscaler
@@ -193,6 +194,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.fallback.run,
         partial(move_runner.run, engine),
         partial(reconciliation.run, engine),
+        partial(reload_identities, engine),
         partial(shard_drain.run, engine),
         partial(kept.run, engine),
         partial(autoscaler.run, engine),

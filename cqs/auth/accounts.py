@@ -362,6 +362,11 @@ class Accounts:
             raise NoSuchIdentity(f"There is no access key {key_id!r}.")
         await self._credentials.refresh()
 
+    async def reload(self) -> None:
+        """Reads the users and all keys again, even if their version is the same."""
+        await self._credentials.reload()
+        self.key_ring.unwrap(self._credentials.identities)
+
     async def reencrypt(self) -> tuple[int, int, int]:
         """Re-encrypts under the first master key every secret that an older one encrypted, so that the older ones can
         be removed. Returns how many access keys, sealing keys and data keys those were. Changes nothing unless all can

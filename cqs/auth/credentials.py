@@ -105,6 +105,13 @@ class Credentials:
         async with self._lock:
             await self._poll()
 
+    async def reload(self) -> None:
+        """Reads everything again, even if the version is the same. Raises what the store raises."""
+        known = self.identities
+        stored = await self._store.identities()  # Without the lock, so that it can't make the keys outdated.
+        if self.identities is known and stored != known:
+            self._apply(stored)
+
     async def catch_up(self) -> None:
         """For a call that found the keys outdated: returns when they have been read again, but within CATCH_UP_S_MAX,
         and at once if the store was asked for longer than REFRESH_MS or has failed. Raises nothing."""

@@ -37,7 +37,7 @@ from msgspec.structs import replace
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed
 from cqs.errors import IdentityError, StoreUnavailable, UnsupportedOperation
 from cqs.features import SEALED_SECRETS, Feature, require_nothing
-from cqs.identity import DataKey, Identities, SealingKeys
+from cqs.identity import DataKey, Identities, RewrappedKeys, SealingKeys
 from cqs.store.identity import IdentityStore, MemoryIdentities, Record
 
 NOT_DECRYPTED = "master_key: it does not decrypt the passwords of webhooks and the key that signs notifications"
@@ -74,12 +74,15 @@ class KeyRing:
         self.stored = Identities(version=0)
         """As last read."""
         self.can_encrypt = False
-        """A data key is chosen. It stays the same, so that a repeated write has the same bytes."""
+        """A data key is chosen, and nobody is known to have wrapped it again."""
+        self.head = b""
+        """The format and the data key with which new ciphertexts begin."""
         self.find_master_problem: Callable[[], str] = str
         """Why the next start would have another first master key; "" = it would not."""
         self._data_keys: dict[bytes, AESSIV] = {}
         self._sealing_keys: set[bytes] = set()
-        self._head = self._digest_key = b""
+        self._chosen: Wrapped | None = None
+        self._digest_key = b""
         self._began_ms = 0
         self._adding: asyncio.Task[Wrapped] | None = None
 
@@ -103,8 +106,13 @@ class KeyRing:
         return {key.key_id for key in self.stored.data_keys}
 
     def unwrap(self, stored: Identities) -> None:
-        """Adds the keys that the master key decrypts."""
+        """Adds the keys that the master key decrypts, and gives up the chosen one if it has changed:
+
+        this node, on NEW,OLD     encrypts with k ─────────────── reads k again ──► chooses another
+        another, on OLD,NEW                    reseals: OLD wraps k ──┘
+        """
         self.stored = stored
+        self.can_encrypt = self._chosen in list_data_keys(stored)
         self._sealing_keys.update(_unwrap(list_sealing_keys(stored), self.master).values())
         for key, secret in _unwrap(list_data_keys(stored), self.master).items():
             self._data_keys[_build_head(key)] = AESSIV(secret)
@@ -122,14 +130,16 @@ class KeyRing:
     async def choose_data_key(self) -> None:
         """Adds one if none is fit. Concurrent callers share one attempt, and go on in the order in which they came."""
         adding = self._adding
-        if adding is None or (adding.done() and (adding.cancelled() or adding.exception())):
+        if adding is None or adding.done():
             adding = self._adding = asyncio.create_task(self._find_or_add(list_data_keys, self._generate_data_key))
         await asyncio.wait((adding,))
         self._choose(adding.result())
 
-    def encrypt(self, plain: bytes, place: bytes) -> bytes:
-        """A message, if `can_encrypt`. The result decrypts only with the same `place`."""
-        return self._head + self._data_keys[self._head].encrypt(plain, [place])
+    def encrypt(self, plain: bytes, place: bytes, head: bytes = b"") -> bytes:
+        """A message, once a data key is chosen. The result decrypts only with the same `place`. To repeat a write with
+        the same bytes, pass what `head` was then."""
+        head = head or self.head
+        return head + self._data_keys[head].encrypt(plain, [place])
 
     def decrypt(self, record: bytes, place: bytes) -> bytes:
         """Raises UnknownDataKey; DecryptionFailed if it was changed, or belongs to another place."""
@@ -202,13 +212,13 @@ class KeyRing:
             ]
             data_keys = len(records)
             if sealing_keys := len(new) - data_keys:
-                records.append(SealingKeys(tuple(new.get(one, one) for one in stored.sealing_keys.wrapped)))
+                records.append(RewrappedKeys(tuple(new.get(one, one) for one in stored.sealing_keys.wrapped)))
             if not records or await self._store.save_all(stored.version, records):
                 return sealing_keys, data_keys
         raise StoreUnavailable(_BUSY)
 
     def _choose(self, key: Wrapped) -> None:
-        self._head, self.can_encrypt = _build_head(key), True
+        self._chosen, self.head, self.can_encrypt = key, _build_head(key), key in list_data_keys(self.stored)
 
     def _find_fit(self, keys: list[Wrapped]) -> Wrapped | None:
         """The newest that may encrypt."""
@@ -244,7 +254,7 @@ def retire_keys(master: Cipher, stored: Identities) -> list[Record]:
     new = {key.record: master.encrypt_again(*key) for key in list_data_keys(stored) + list_sealing_keys(stored)}
     records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys]
     if wrapped := stored.sealing_keys.wrapped:
-        records.append(SealingKeys(tuple(new[one] for one in wrapped)))
+        records.append(RewrappedKeys(tuple(new[one] for one in wrapped)))
     return records
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
 import msgspec
@@ -28,6 +28,7 @@ from cqs import ids
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.key_ring import KeyRing, UnknownDataKey, read_key_id
 from cqs.cache.interface import CONTENT_BYTES_MAX, Entry, QueueCache, Received, Residency, Taken, TakeRequest
+from cqs.errors import OutcomeUnknown
 from cqs.identity import Identities
 from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.metrics.timed import wrapped
@@ -101,9 +102,9 @@ def _override(inner: T, contract: type, outer: object, names: Sequence[str]) -> 
     return wrapped(inner, contract, lambda name, call: getattr(outer, name) if name in names else call)
 
 
-def _seal(keys: KeyRing, storage_id: int, message: Message) -> Message:
+def _seal(keys: KeyRing, storage_id: int, message: Message, head: bytes = b"") -> Message:
     plain = _encode(_Secret(message.body, message.attributes, message.trace_header, message.dedup_id))
-    sealed = Attribute("", "", keys.encrypt(plain, b"%d %d" % (storage_id, message.address)))
+    sealed = Attribute("", "", keys.encrypt(plain, b"%d %d" % (storage_id, message.address), head))
     return replace(message, body=SEALED_BODY, attributes=(sealed,), trace_header=None, dedup_id=None, md5=b"")
 
 
@@ -124,6 +125,9 @@ class _SealedStore:
     keys: KeyRing
     everywhere: GlobalStore | None
     read_sealed: Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
+    heads_in_doubt: dict[frozenset[int], bytes] = field(default_factory=dict)
+    """By the new addresses of a move whose outcome is unknown. It is repeated with the same data key, since Cassandra
+    would merge the checksum of one attempt with the ciphertext of the other."""
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
         if not self.keys.can_encrypt:
@@ -141,8 +145,15 @@ class _SealedStore:
         if not self.keys.can_encrypt:
             await self.keys.choose_data_key()
         plain = {one.message.address: one.message for one in moves}
-        sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message)) for one in moves]
-        return [plain[one.address] for one in await self.store.move(source, target, sealed)]
+        head = self.heads_in_doubt.get(addresses := frozenset(plain), self.keys.head)
+        sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message, head)) for one in moves]
+        try:
+            moved = await self.store.move(source, target, sealed)
+        except OutcomeUnknown:
+            self.heads_in_doubt[addresses] = head
+            raise
+        self.heads_in_doubt.pop(addresses, None)
+        return [plain[one.address] for one in moved]
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         return await self.store.claim(queue, self._hide_digests(wanted), window_ms)

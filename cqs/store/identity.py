@@ -146,7 +146,7 @@ class MemoryIdentities:
                 case AccessKey():
                     self._keys[record.key_id] = record
                 case SealingKeys():
-                    self._sealing_keys = record
+                    self._sealing_keys = SealingKeys(record.wrapped)
                 case Declarations():
                     self._declarations = record
                 case DataKey():

@@ -24,6 +24,7 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.driver.connect import make_cluster
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.global_store import PARTITIONS
+from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.interface import Store
 from deploy.cluster.api_node import ApiNode
 from tests.cassandra_server import Node, Ring, to_login_flags
@@ -71,6 +72,7 @@ class Watch:
     def __init__(self, session: Session, keyspace: str) -> None:
         self._session = session
         self._keyspace = keyspace
+        self.identities = CassandraIdentities(session)
 
     async def homes(self) -> Counter[str]:
         """Counts the queues whose first shard has its home in each data centre."""

@@ -10,18 +10,21 @@ from __future__ import annotations
 import asyncio
 import random
 import re
+from base64 import b64encode
 from collections import Counter, defaultdict
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import count
 
 import pytest
 
-from cqs.client import AsyncClient, CallFailed
+from cqs.client import AsyncClient, CallFailed, Keys
+from cqs.identity import Role
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.checking import TIMEOUT_S
 from tests.drills.datacenters import NAMES, TwoDatacenters
 from tests.drills.link import End, Link
 from tests.needs import needs
+from tests.unit.auth.auth_node import MASTER_KEY, OURS, make_auth_node
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(TIMEOUT_S), needs("redis-server", "java", "mvn")]
 
@@ -149,3 +152,43 @@ async def test_parted_data_centres_stay_usable_and_lose_nothing_when_they_meet(s
         for client, node in zip((near, far), place.nodes, strict=True):
             assert (await insist(client, "ListQueueTags", "busy"))["Tags"] == {"near": "1", "far": "2"}
             assert not re.search("unexpected_error|loop_died|damaged", node.log.read_text())
+
+
+async def test_a_revoked_key_and_new_sealing_keys_reach_the_other_side(seed, tmp_path):
+    rng, key_file = random.Random(seed), tmp_path / "key"
+    key_file.touch(0o600)
+    key_file.write_bytes(b64encode(MASTER_KEY))
+    async with (
+        start_linked_ring(rng) as (ring, links),
+        TwoDatacenters(rng, ring, ["--auth", "signed", "--master-key-file", str(key_file)]) as place,
+        place.watch(NAMES[0]) as near_store,
+        place.watch(NAMES[1]) as far_store,
+        AsyncClient(place.nodes[1].endpoint, keys=Keys("AKIABOB", "secret")) as bob,
+    ):
+        near, far = (make_auth_node(one.identities).accounts for one in (near_store, far_store))
+        await near.add_user("bob", OURS, Role.OPERATOR)
+        await near.add_key("bob", "AKIABOB", "secret")
+        await insist(bob, "ListQueues")
+
+        for link in links:
+            link.cut()
+        await near.drop_key("AKIABOB")
+        secrets = [await one.key_ring.seal("password", "") for one in (near, far)]
+        await far.add_user("ann", OURS, Role.OPERATOR)
+        await asyncio.sleep(3)
+        await insist(bob, "ListQueues")
+        for link in links:
+            link.mend()
+
+        code, opened = "", []
+        async with asyncio.timeout(PATIENCE_S):
+            while (code, opened) != ("InvalidClientTokenId", ["password"] * 4):
+                await asyncio.sleep(1)
+                rings = [make_auth_node(one.identities).accounts.key_ring for one in (near_store, far_store)]
+                opened = [await keys.unseal(one, "") for keys in rings for one in secrets]
+                try:
+                    await bob.call("ListQueues")
+                except CallFailed as error:
+                    code = error.code
+
+        assert len(rings[0].stored.sealing_keys.wrapped) == 2

@@ -3,16 +3,20 @@
 read what the change depends on ──► IF version is still the one read: version + 1, and the change ──► done
      ▲                                                    │
      └──────────────────── another change was first ◄─────┘
+
+The condition holds within one data centre. Parted ones merge row by row, the version too
+(`cqs.service.datacenters.identities`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from hashlib import blake2b
 
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
+from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, RewrappedKeys, SealingKeys, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
@@ -49,7 +53,7 @@ class CassandraIdentities:
         for _ in range(ATTEMPTS_MAX):
             version = await self.identities_version()
             accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
-            sealing_keys = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
+            sealing_keys = await self._read_sealing_keys()
             declarations = self._declarations.all(_named(await self._read_all("declarations")))
             data_keys = self._data_keys.all(_named(await self._read_all("data key")))
             if version == await self.identities_version():
@@ -58,11 +62,15 @@ class CassandraIdentities:
                     accounts=tuple(self._accounts.all(_named(accounts))),
                     users=tuple(self._users.all(_named(users))),
                     keys=tuple(self._keys.all(_named(keys))),
-                    sealing_keys=sealing_keys[0] if sealing_keys else SealingKeys(),
+                    sealing_keys=SealingKeys(sealing_keys),
                     declarations=declarations[0] if declarations else Declarations(),
                     data_keys=tuple(data_keys),
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
+
+    async def _read_sealing_keys(self) -> tuple[bytes, ...]:
+        rows = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
+        return tuple(dict.fromkeys(key for row in rows for key in row.wrapped))
 
     async def _read_all(self, kind: str) -> list[Row]:
         """Name, owner and definition of each."""
@@ -86,18 +94,20 @@ class CassandraIdentities:
         async def plan() -> Sequence[Write] | None:
             if await self.identities_version() != version:
                 return None
-            return [Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())) for one in records]
+            writes = [Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())) for one in records]
+            for one in records:
+                if isinstance(one, SealingKeys):
+                    stored = await self._read_sealing_keys()
+                    if isinstance(one, RewrappedKeys) and len(one.wrapped) != len(stored):
+                        return None  # Another data centre's key has arrived, under the same version.
+                    writes += _plan_key_rows(one, stored)
+            return writes
 
         async def is_done() -> bool:
             now = await self.identities()
-            return records[-1] in (
-                now.declarations,
-                now.sealing_keys,
-                *now.accounts,
-                *now.users,
-                *now.keys,
-                *now.data_keys,
-            )
+            if isinstance(last := records[-1], SealingKeys):
+                return set(last.wrapped) <= set(now.sealing_keys.wrapped)
+            return last in (now.declarations, *now.accounts, *now.users, *now.keys, *now.data_keys)
 
         return await self._change(plan, is_done)
 
@@ -182,6 +192,21 @@ class CassandraIdentities:
         raise doubt or StoreUnavailable(
             "Others kept changing users or access keys at the same time. Nothing was changed. Try again."
         )
+
+
+def _plan_key_rows(keys: SealingKeys, stored: Sequence[bytes]) -> Iterator[Write]:
+    """Gives each new sealing key a row of its own, after the row with the list, which alone 0.5.0 reads.
+
+    dc1 adds b: list [b, a], row b ──┐
+    dc2 adds c: list [c, a], row c ──┴──► list [c, a], rows b and c
+    """
+    kind, first, _ = locate(keys)
+    for key in set(keys.wrapped) ^ set(stored):
+        row = REALM, kind, f"{first} {blake2b(key, digest_size=16).hexdigest()}"
+        if key not in stored:
+            yield Write(cql.SAVE_IDENTITY, (*row, "", _encode(SealingKeys((key,))).decode()))
+        elif isinstance(keys, RewrappedKeys):
+            yield Write(cql.DROP_IDENTITY, row)
 
 
 def _named(rows: Iterable[Row]) -> list[Row]:

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.identity import RewrappedKeys, SealingKeys
 from cqs.store.cassandra import CassandraStore, Options, identity
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.identity import IdentityStore
@@ -87,3 +88,15 @@ async def test_a_read_that_fails_after_a_lost_answer_leaves_the_outcome_unknown(
 
     with patch.object(store, "identities_version", side_effect=[0, StoreUnavailable()]), pytest.raises(OutcomeUnknown):
         await store.save_account(suite.ACCOUNT)
+
+
+async def test_a_sealing_key_that_the_writer_has_not_seen_is_kept(node, store):
+    async def save(record):
+        is_saved = await store.save_all(await store.identities_version(), [record])
+        return is_saved, (await store.identities()).sealing_keys.wrapped
+
+    assert await save(SealingKeys((b"a",))) == (True, (b"a",))
+    assert await save(SealingKeys((b"b",))) == (True, (b"b", b"a"))
+    assert await save(RewrappedKeys((b"B",))) == (False, (b"b", b"a"))
+    LostAnswers(node).decisions = 1
+    assert await save(RewrappedKeys((b"B", b"A"))) == (True, (b"B", b"A"))

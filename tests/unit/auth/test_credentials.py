@@ -181,3 +181,16 @@ async def test_loop_looks_again_and_again_and_outlives_an_outage(monkeypatch: py
     loop.cancel()
     with pytest.raises(asyncio.CancelledError):
         await loop
+
+
+async def test_a_reload_finds_a_change_under_the_same_version():
+    store, here, there = await two_nodes()
+    await here.accounts.drop_key("AKIABOB")
+    secret = await here.accounts.key_ring.seal("password", "")
+    store._version = there.credentials.identities.version
+    await there.credentials.refresh()
+    assert there.credentials.find("AKIABOB")
+
+    await there.accounts.reload()
+
+    assert (there.credentials.find("AKIABOB"), there.accounts.key_ring.open(secret, "")) == (None, "password")

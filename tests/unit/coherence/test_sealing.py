@@ -10,11 +10,12 @@ from cqs.auth.key_ring import KeyRing, UnknownDataKey
 from cqs.cache.interface import Entry, TakeRequest
 from cqs.cache.memory.cache import MemoryCache
 from cqs.coherence.sealing import Sealing
+from cqs.errors import OutcomeUnknown
 from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.identity import MemoryIdentities
-from cqs.store.interface import Store
+from cqs.store.interface import Move, Store
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
 
@@ -46,6 +47,48 @@ async def test_a_repeated_write_has_the_same_bytes_and_another_place_has_others(
         stored += await raw.read(queue, [1])
 
     assert stored[0] == stored[1] != stored[2]
+
+
+@pytest.mark.parametrize("is_resealed_again", [False, True])
+async def test_a_running_node_gives_up_a_key_that_another_master_key_has_wrapped(is_resealed_again):
+    identities, raw = MemoryIdentities(), await open_raw()
+    behind, ahead = await begin(identities, OLD, NEW), await begin(identities, NEW, OLD)
+    store, thief = ahead.wrap_store(raw, Store), KeyRing(identities, Cipher([OLD]))
+    await store.append(QUEUE, [MESSAGE])
+    await behind.keys.rewrap()
+    await thief.load()
+    if is_resealed_again:
+        await ahead.keys.rewrap()
+
+    await ahead.keys.refresh()
+    await store.append(QUEUE, [later := replace(MESSAGE, address=2)])
+
+    assert await behind.wrap_store(raw, Store).read(QUEUE, [1, 2]) == [MESSAGE, later]
+    with pytest.raises(UnknownDataKey):
+        await Sealing(thief, is_on=False).wrap_store(raw, Store).read(QUEUE, [2])
+
+
+async def test_a_move_in_doubt_is_repeated_with_the_same_bytes_after_a_change_of_the_data_key(monkeypatch):
+    identities, raw, attempts = MemoryIdentities(), await open_raw(), []
+
+    async def move(self, source, target, moves):
+        attempts.append(moves)
+        if len(attempts) == 1:
+            raise OutcomeUnknown("no answer")
+        return []
+
+    monkeypatch.setattr(MemoryStore, "move", move)
+    sealing = await begin(identities, NEW, OLD)
+    store = sealing.wrap_store(raw, Store)
+    with pytest.raises(OutcomeUnknown):
+        await store.move(QUEUE, OTHER, [Move(9, MESSAGE)])
+    await KeyRing(identities, Cipher([OLD, NEW])).rewrap()
+    await sealing.keys.refresh()
+
+    for _ in range(2):
+        await store.move(QUEUE, OTHER, [Move(9, MESSAGE)])
+
+    assert attempts[0] == attempts[1] != attempts[2]
 
 
 async def test_a_changed_or_misplaced_message_is_damaged_and_stays():

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import shutil
 import sqlite3
 from base64 import b64encode
 from contextlib import closing
@@ -202,6 +203,23 @@ async def test_an_unusual_order_of_steps(site, steps):
     for name in steps.split():
         await machine.step(name)
     assert site.backend
+
+
+@pytest.mark.parametrize("keys", [[NEW, OLD], [THIRD, OLD]])
+async def test_a_store_that_is_copied_back_gets_new_keys_under_any_later_master_key(site, keys, tmp_path):
+    machine = Machine(site, random.Random(0))
+    await machine.configure([NEW, OLD])
+    shutil.copytree(site.data, tmp_path / "snapshot")
+    for name in ("reseal", "stop"):
+        await machine.step(name)
+    shutil.rmtree(site.data)
+    (tmp_path / "snapshot").rename(site.data)
+
+    machine.needed = {OLD}
+    await machine.configure(keys)
+    await machine.step("send")
+
+    assert len(site.read_stored().data_keys) == 2
 
 
 async def test_concurrent_sends_and_restarts_add_one_data_key(site):

@@ -1,0 +1,24 @@
+"""Notices the changes of users and keys that another data centre made at the same time as this one.
+
+    dc1   version 7 ── revokes a key: 8 ──┐
+    dc2   version 7 ── adds a user: 8 ────┴──► both changes, and still version 8
+
+A node that only watched the version would go on accepting that key.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cqs.errors import StoreUnavailable
+from cqs.service.engine import Engine
+
+PAUSE_S = 10.0
+
+
+async def reload_identities(engine: Engine) -> None:
+    """Runs for ever; returns at once with one data centre."""
+    while engine.cluster.global_store is not None and engine.accounts is not None:
+        await engine.clock.sleep(PAUSE_S)
+        with suppress(StoreUnavailable):  # That is a trouble of its own.
+            await engine.accounts.reload()
