@@ -125,6 +125,7 @@ def test_killed_recorder_proves_nothing(spark: SparkSession, tmp_path: Path, ser
     [dropped] = [gap.lines for gap in found.integrity.gaps if gap.kind is GapKind.DROPPED]
     assert dropped is not None
     missing = BEFORE + UNHEARD - found.totals.acknowledged
+    missing += missing // 10  # Each batch has a line too.
     assert missing <= dropped <= missing + BEFORE + BEATS_MAX, "only what it wrote and had not reported yet is too much"
     assert f"about {dropped} events" in found.verdict.reasons[0]
 
