@@ -371,6 +371,7 @@ class Accounts:
         """Re-encrypts under the first master key every secret that an older one encrypted, so that the older ones can
         be removed. Returns how many access keys, sealing keys and data keys those were. Changes nothing unless all can
         be decrypted, since a store that is half done needs both master keys."""
+        await self._store.synchronize()  # Or it would write back a key that another data centre has revoked.
         await self.key_ring.check_rewrap()
         outdated = [key for key in (await self._store.identities()).keys if not self.cipher.is_current(key.sealed)]
         for key in outdated:

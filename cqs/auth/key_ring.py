@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from hashlib import blake2b
@@ -221,8 +222,11 @@ class KeyRing:
         self._chosen, self.head, self.can_encrypt = key, _build_head(key), key in list_data_keys(self.stored)
 
     def _find_fit(self, keys: list[Wrapped]) -> Wrapped | None:
-        """The newest that may encrypt."""
-        return next((key for key in reversed(keys) if self.master and self.master.has_generated(*key)), None)
+        """The newest that may encrypt. One that is stored twice has been wrapped again."""
+        secrets = _unwrap(keys, self.master)
+        copies = Counter(secrets.values())
+        single = (key for key in reversed(secrets) if copies[secrets[key]] == 1)
+        return next((key for key in single if self.master and self.master.has_generated(*key)), None)
 
     async def _find_or_add(
         self, list_keys: Callable[[Identities], list[Wrapped]], generate: Callable[[Cipher], Record]

@@ -27,6 +27,9 @@ class IdentityStore(Protocol):
     async def identities(self) -> Identities:
         """All records at one moment, and the version of that moment."""
 
+    async def synchronize(self) -> None:
+        """Fetches the changes of keys that other data centres have made. Raises StoreUnavailable unless all answer."""
+
     async def save_account(self, account: Account) -> bool:
         """False when the condition does not hold; nothing is changed then."""
 
@@ -112,6 +115,9 @@ class MemoryIdentities:
             declarations=self._declarations,
             data_keys=tuple(self._data_keys.values()),
         )
+
+    async def synchronize(self) -> None:
+        """There is one copy."""
 
     async def save_account(self, account: Account) -> bool:
         if not may_replace(account, self._accounts.get(account.account_id)):

@@ -18,6 +18,7 @@ from itertools import count
 import pytest
 
 from cqs.client import AsyncClient, CallFailed, Keys
+from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.checking import TIMEOUT_S
@@ -175,6 +176,8 @@ async def test_a_revoked_key_and_new_sealing_keys_reach_the_other_side(seed, tmp
         await near.drop_key("AKIABOB")
         secrets = [await one.key_ring.seal("password", "") for one in (near, far)]
         await far.add_user("ann", OURS, Role.OPERATOR)
+        with pytest.raises(StoreUnavailable, match="every data centre must answer"):
+            await far.reencrypt()
         await asyncio.sleep(3)
         await insist(bob, "ListQueues")
         for link in links:
@@ -192,3 +195,4 @@ async def test_a_revoked_key_and_new_sealing_keys_reach_the_other_side(seed, tmp
                     code = error.code
 
         assert len(rings[0].stored.sealing_keys.wrapped) == 2
+        assert await far.reencrypt() == (0, 0, 0)

@@ -18,6 +18,7 @@ import msgspec
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, RewrappedKeys, SealingKeys, User
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.connect import EVERYWHERE, PLAIN
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
@@ -72,14 +73,22 @@ class CassandraIdentities:
         rows = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
         return tuple(dict.fromkeys(key for row in rows for key in row.wrapped))
 
-    async def _read_all(self, kind: str) -> list[Row]:
+    async def _read_all(self, kind: str, profile: str = PLAIN) -> list[Row]:
         """Name, owner and definition of each."""
         realm = USAGE_REALM if kind == KEY_USAGE else REALM
 
         async def read(low: str, high: str) -> list[Row]:
-            return await self._session.all(cql.READ_IDENTITIES, (realm, kind, low, high))
+            return await self._session.all(cql.READ_IDENTITIES, (realm, kind, low, high), profile)
 
         return await read_range(read, "", AFTER_NAMES, split_names)
+
+    async def synchronize(self) -> None:
+        """Cassandra repairs what it reads."""
+        try:
+            for kind in ("key", "sealing keys", "declarations", "data key"):
+                await self._read_all(kind, EVERYWHERE)
+        except StoreUnavailable as error:
+            raise StoreUnavailable(f"Nothing was done, since every data centre must answer. {error}") from error
 
     async def save_account(self, account: Account) -> bool:
         return await self._save("account", account.account_id, "", account)
@@ -195,7 +204,7 @@ class CassandraIdentities:
 
 
 def _plan_key_rows(keys: SealingKeys, stored: Sequence[bytes]) -> Iterator[Write]:
-    """Gives each new sealing key a row of its own, after the row with the list, which alone 0.5.0 reads.
+    """Gives a row to each key that is new, or that the writer had not seen. 0.5.0 reads only the first row, the list.
 
     dc1 adds b: list [b, a], row b ──┐
     dc2 adds c: list [c, a], row c ──┴──► list [c, a], rows b and c
@@ -203,10 +212,10 @@ def _plan_key_rows(keys: SealingKeys, stored: Sequence[bytes]) -> Iterator[Write
     kind, first, _ = locate(keys)
     for key in set(keys.wrapped) ^ set(stored):
         row = REALM, kind, f"{first} {blake2b(key, digest_size=16).hexdigest()}"
-        if key not in stored:
-            yield Write(cql.SAVE_IDENTITY, (*row, "", _encode(SealingKeys((key,))).decode()))
-        elif isinstance(keys, RewrappedKeys):
+        if key in stored and isinstance(keys, RewrappedKeys):
             yield Write(cql.DROP_IDENTITY, row)
+        else:
+            yield Write(cql.SAVE_IDENTITY, (*row, "", _encode(SealingKeys((key,))).decode()))
 
 
 def _named(rows: Iterable[Row]) -> list[Row]:

@@ -55,6 +55,9 @@ class PostgresIdentities:
             data_keys=tuple(_data_keys.all(select("data key"))),
         )
 
+    async def synchronize(self) -> None:
+        """There is one copy."""
+
     async def save_account(self, account: Account) -> bool:
         return await self._change(partial(MemoryIdentities.save_account, account=account))
 

@@ -66,6 +66,9 @@ class SqliteIdentities:
     async def identities(self) -> Identities:
         return await self._store.executors.read(_identities)
 
+    async def synchronize(self) -> None:
+        """There is one copy."""
+
     async def save_account(self, account: Account) -> bool:
         return await self._store.executors.write(
             partial(_save, kind="account", name=account.account_id, record=account)

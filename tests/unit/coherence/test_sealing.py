@@ -11,6 +11,7 @@ from cqs.cache.interface import Entry, TakeRequest
 from cqs.cache.memory.cache import MemoryCache
 from cqs.coherence.sealing import Sealing
 from cqs.errors import OutcomeUnknown
+from cqs.identity import SealingKeys
 from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -66,6 +67,19 @@ async def test_a_running_node_gives_up_a_key_that_another_master_key_has_wrapped
     assert await behind.wrap_store(raw, Store).read(QUEUE, [1, 2]) == [MESSAGE, later]
     with pytest.raises(UnknownDataKey):
         await Sealing(thief, is_on=False).wrap_store(raw, Store).read(QUEUE, [2])
+
+
+async def test_a_sealing_key_whose_first_record_outlives_a_reseal_seals_no_more():
+    identities = MemoryIdentities()
+    keys, thief = KeyRing(identities, Cipher([OLD, NEW])), KeyRing(identities, Cipher([NEW]))
+    earlier = await keys.seal("earlier", "")
+    await KeyRing(identities, Cipher([NEW, OLD])).rewrap()
+    now = await identities.identities()
+    await identities.save_all(now.version, [SealingKeys(now.sealing_keys.wrapped + keys.stored.sealing_keys.wrapped)])
+
+    later = await keys.seal("later", "")
+
+    assert [await thief.unseal(one, "") for one in (earlier, later)] == ["earlier", None]
 
 
 async def test_a_move_in_doubt_is_repeated_with_the_same_bytes_after_a_change_of_the_data_key(monkeypatch):
