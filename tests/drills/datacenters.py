@@ -122,6 +122,7 @@ class TwoDatacenters(Place):
         session = Session(replace(self.options(), datacenter=name))
         await session.connect()
         try:
+            await session.prepare()
             yield Watch(session, self._keyspace)
         finally:
             await session.close()
