@@ -91,6 +91,8 @@ class PopPath:
         if router is not None and (router.is_store_failing or not router.is_leased):
             self.cluster.membership.check_serving()
             return FromStore([])
+        if self.suspect.marks.is_drop_pending(shard_of(queue)):
+            return FromStore([])
         return await self.read_path.take(queue, request, is_cache_only=True)
 
     async def pop(
@@ -106,6 +108,7 @@ class PopPath:
             taken = await self.read_path.hold_damaged(queue, await self._read_contents(queue, taken), "")
             found = [replace(one, is_pop=True) for one in taken if one.message is not None]
             may_delete = await self._is_arbiter(queue) and self._is_within(began_s, LEASE_MS // 2) and is_wanted()
+            may_delete = may_delete and not self.suspect.marks.is_drop_pending(shard_of(queue))
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:

@@ -10,6 +10,7 @@ import pytest
 
 from cqs.cache.interface import Entry
 from cqs.coherence.paths.pop_path import LEASE_MS
+from cqs.coherence.recovery.dirty_marks import NOTICE_S, NOTICE_S_MAX
 from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.queue import Redrive
 from cqs.service import delete, receive, tags
@@ -66,6 +67,49 @@ async def test_of_two_pops_around_a_flush_exactly_one_delivers(name, first):
 
     assert [await pops[first](), await pops[1 - first]()] == [["m"], []]
     assert await a.stored(queue) == []
+
+
+async def abandon_mark(town, bench, queue):
+    """The node dies with a message that the cache lacks, and node b becomes the leader."""
+    town.cut(PLACE, "a")
+    await bench.send(queue, "uncached")
+    town.shared.leaders.clear()
+    await town.kill("a")
+    await town.beat("b")
+    assert town.nodes["b"].engine.cluster.maintenance.is_held
+
+
+async def test_the_refill_after_a_nodes_death_costs_no_pop_its_message():
+    town, a, b, queue = await two_nodes()
+    await b.send(queue, "m", "n", "o")
+    deleting = await start_pop(b, queue, town.store, "delete", 1)
+    reading = await start_pop(b, queue, town.store, "filter_stored", 1)
+    await abandon_mark(town, a, queue)
+
+    assert [await deleting(), await reading(), await pop(b, queue)] == [["m"], [], []]
+
+    town.clock.advance_ms(int(NOTICE_S * 1_000))
+    for _ in range(2):
+        await town.beat("b")
+    await b.engine.coherence.filler.fill_for_peek(queue)
+    assert sorted(await pop(b, queue)) == ["n", "o", "uncached"]
+
+
+async def test_a_leader_that_cannot_drop_the_shard_stops_no_pops_for_long():
+    async def refuse(shard):
+        raise CacheUnavailable("refused")
+
+    town, a, b, queue = await two_nodes()
+    await b.send(queue, "m")
+    await abandon_mark(town, a, queue)
+    town.cache.drop = refuse
+
+    for _ in range(int(NOTICE_S_MAX)):
+        town.clock.advance_ms(1_000)
+        await town.beat("b")
+
+    assert town.shared.marks
+    assert await pop(b, queue) == ["m"]
 
 
 async def test_pop_that_loses_one_message_delivers_the_others():
