@@ -25,11 +25,12 @@ FEW, MANY = 2, 12
 SKIPS_MAX = 100
 BOUNDED = {
     *("ChangeLog._recent", "Receipts._written", "Registry._discarded", "QueueTable._by_name", "TopicTable._by_name"),
-    *("RecentEvents._ring", "RecentEvents._receivers", "Tombstones._young"),
+    *("RecentEvents._ring", "RecentEvents._receivers", "Tombstones._young", "WorkloadRecorder._counted"),
 }
 """These have limits of their own, which the test does not reach."""
 EXPIRING = {
     *("Claims._confirmed", "Claims._oldest", "MemoryStore._dropped", "MemoryCache._tombstones", "Journal._arrivals"),
+    "WorkloadRecorder._versions",
 }
 """These remember for minutes, or an hour. All others forget within seconds."""
 KINDS = {
