@@ -8,10 +8,9 @@ A node that only watched the version would go on accepting that key.
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from cqs.errors import StoreUnavailable
 from cqs.service.engine import Engine
+from cqs.util.tasks import report_failure, report_success
 
 PAUSE_S = 10.0
 
@@ -20,5 +19,9 @@ async def reload_identities(engine: Engine) -> None:
     """Runs for ever; returns at once with one data centre."""
     while engine.cluster.global_store is not None and engine.accounts is not None:
         await engine.clock.sleep(PAUSE_S)
-        with suppress(StoreUnavailable):  # That is a trouble of its own.
+        try:
             await engine.accounts.reload()
+        except StoreUnavailable as error:
+            report_failure(error)
+        else:
+            report_success()
