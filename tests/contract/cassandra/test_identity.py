@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from collections.abc import AsyncIterator
 from unittest.mock import patch
@@ -9,12 +10,16 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
+from cqs.auth.encryption import Cipher
+from cqs.auth.key_ring import KeyRing
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import RewrappedKeys, SealingKeys
 from cqs.store.cassandra import CassandraStore, Options, identity
+from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.identity import IdentityStore
 from cqs.testing.clock import ManualClock
+from tests.compat.server import HERE
 from tests.contract.cassandra.home import CassandraHome, LostAnswers
 from tests.needs import needs
 from tests.unit.store import test_identity as suite
@@ -100,3 +105,16 @@ async def test_a_sealing_key_that_the_writer_has_not_seen_is_kept(node, store):
     assert await save(RewrappedKeys((b"B",))) == (False, (b"b", b"a"))
     LostAnswers(node).decisions = 1
     assert await save(RewrappedKeys((b"B", b"A"))) == (True, (b"B", b"A"))
+
+
+async def test_the_stored_sealing_keys_of_parted_data_centres_open_and_are_resealed(node, store):
+    """The sample has the rows of 0.6.0 after each side has added a key. The list lacks that of dc1."""
+    sample = json.loads((HERE / "sealing_keys/parted.json").read_text())
+    rows = [cql.Write(cql.SAVE_IDENTITY, (identity.REALM, *row)) for row in sample["rows"]]
+    await node.session.decide([cql.Write(cql.COUNT_IDENTITIES, (2, identity.REALM, None)), *rows])
+
+    assert await KeyRing(store, Cipher([b"n" * 32, b"m" * 32])).rewrap() == (3, 0)
+
+    ring = KeyRing(store, Cipher([b"n" * 32]))
+    opened = [await ring.unseal(bytes.fromhex(one), "sample") for one in sample["secrets"].values()]
+    assert opened == ["before", "dc1", "dc2"]
