@@ -197,8 +197,14 @@ class KeyRing:
             self.master.decrypt(*key)
 
     async def rewrap(self) -> tuple[int, int]:
-        """Wraps with the first master key, in one step, the keys that another one decrypts. Returns how many sealing
-        keys and data keys those were. Raises as `check_rewrap`."""
+        """Wraps the keys with the first master key, in one step. Returns how many sealing keys and data keys had needed
+        another one. Raises as `check_rewrap`.
+
+        Afterwards no stored key encrypts, not even one of the first master key, since a database's restore leaves no
+        trace:
+
+            OLD generates k ── backup ── NEW wraps k ── restore ──► k looks as if NEW had never wrapped it
+        """
         assert self.master is not None
         for _ in range(_TRIES_MAX):
             await self.check_rewrap()
@@ -206,16 +212,12 @@ class KeyRing:
             new = {
                 key.record: self.master.encrypt(secret, key.owner)
                 for key, secret in _unwrap(list_data_keys(stored) + list_sealing_keys(stored), self.master).items()
-                if not self.master.is_current(key.record)
+                if not self.master.is_current(key.record) or self.master.has_generated(*key)
             }
-            records: list[Record] = [
-                replace(one, sealed=new[one.sealed]) for one in stored.data_keys if one.sealed in new
-            ]
-            data_keys = len(records)
-            if sealing_keys := len(new) - data_keys:
-                records.append(RewrappedKeys(tuple(new.get(one, one) for one in stored.sealing_keys.wrapped)))
-            if not records or await self._store.save_all(stored.version, records):
-                return sealing_keys, data_keys
+            if not new or await self._store.save_all(stored.version, _replace_keys(stored, new)):
+                outdated = {record for record in new if not self.master.is_current(record)}
+                data_keys = sum(one.sealed in outdated for one in stored.data_keys)
+                return len(outdated) - data_keys, data_keys
         raise StoreUnavailable(_BUSY)
 
     def _choose(self, key: Wrapped) -> None:
@@ -256,9 +258,14 @@ def retire_keys(master: Cipher, stored: Identities) -> list[Record]:
     """The records with which these keys only decrypt. For a restore: another master key may have wrapped them since
     the backup was made."""
     new = {key.record: master.encrypt_again(*key) for key in list_data_keys(stored) + list_sealing_keys(stored)}
-    records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys]
-    if wrapped := stored.sealing_keys.wrapped:
-        records.append(RewrappedKeys(tuple(new[one] for one in wrapped)))
+    return _replace_keys(stored, new)
+
+
+def _replace_keys(stored: Identities, new: dict[bytes, bytes]) -> list[Record]:
+    """The records to save. `new`: by a stored key's bytes, those that replace them."""
+    records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys if one.sealed in new]
+    if new.keys() & set(wrapped := stored.sealing_keys.wrapped):
+        records.append(RewrappedKeys(tuple(new.get(one, one) for one in wrapped)))
     return records
 
 

@@ -148,11 +148,11 @@ def back_up(nodes: list[Node], backup: Path) -> None:
 
 
 def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
-    (apply,), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
+    (apply, reseal), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
     cluster.apis[0].stop()
     config = backup / "cqs.toml"
     config.write_text(f'cassandra = ["{nodes[0].address}"]\ncassandra_port = {nodes[0].port}')
-    apply[apply.index("/etc/cqs.toml")] = str(config)
+    apply[apply.index("/etc/cqs.toml")] = reseal[reseal.index("/etc/cqs.toml")] = str(config)
     subprocess.run([sys.executable, "-m", "cqs", *apply], check=True, timeout=WAIT_S)
     with connect(nodes[0]) as session:
         for table in session.cluster.metadata.keyspaces["cqs"].tables:
@@ -165,13 +165,15 @@ def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
     repair(nodes)
     with redis.Redis.from_url(cluster.redises[0].url) as server:
         server.flushall()
+    subprocess.run([sys.executable, "-m", "cqs", *reseal, "--data-dir", backup], check=True, timeout=WAIT_S)
     cluster.apis[0].start()
 
 
 @pytest.mark.extended
 @pytest.mark.timeout(900)
 @needs("redis-server", "java", "mvn")
-def test_repair_replacement_and_restore_keep_the_messages(tmp_path: Path) -> None:
+def test_repair_replacement_and_restore_keep_the_messages(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("CQS_MASTER_KEY", "A" * 43 + "=")
     with (
         Cluster({"dc1": Share(cassandra=3, redis=1, api=1)}, TUNING) as cluster,
         Client(cluster.apis[0].endpoint) as client,

@@ -200,7 +200,7 @@ def test_the_guide_of_the_pair(network):
     backup = guide.find_block("umask")
     application.send()
     dumped = {url: set(bodies) for url, bodies in application.waiting.items()}
-    run_shell(first.host, re.sub(r"pg_restore .*", "", backup), PGPASSWORD=password)
+    run_shell(first.host, backup.partition("# Only to restore")[0], PGPASSWORD=password)
     application.exchange()
     first.stop()
     run_shell(first.host, re.sub(r"pg_dump .*", "", backup), PGPASSWORD=password)

@@ -204,6 +204,8 @@ def test_the_steps_lead_to_a_pair_with_tls_that_knows_its_clients_and_hands_over
 def test_a_dump_is_restored(reader, case, tmp_path_factory):
     if case == "dump of 0.4.0":
         reader.environment["PYTHONPATH"] = str(export("a26f77d3", tmp_path_factory.mktemp("source")))
+    else:
+        reader.environment["CQS_ENCRYPT_MESSAGES"] = "true"
     reader.create_users(is_restricted=case != "dump of 0.4.0")
     with reader.serve() as server, reader.connect(reader.ports[0]) as sqs:
         url = sqs.create_queue(QueueName="jobs")["QueueUrl"]
@@ -219,8 +221,11 @@ def test_a_dump_is_restored(reader, case, tmp_path_factory):
         reader.create_database()
 
     reader.run_backup("pg_restore")
+    reader.run_backup("cqs key reseal")
 
     with reader.serve(), reader.connect(reader.ports[0]) as sqs:
         sqs.send_message(QueueUrl=url, MessageBody="restored")
         found = sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10)["Messages"]
     assert sorted(one["Body"] for one in found) == ["before", "restored"]
+    reader.run_backup("pg_dump")
+    assert reader.run("pg_restore --file - cqs.dump").count("data key\t") == (0 if case == "dump of 0.4.0" else 2)

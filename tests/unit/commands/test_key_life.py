@@ -180,12 +180,23 @@ class Machine:
         if await self.expect(self.site.run("restore", self.site.backup, "--replace"), self.saved[0]):
             self.needed, self.messages, self.secrets = self.saved
 
+    async def copy(self):
+        """With `copy_back`, this does what a database's own tools do, which know nothing of keys."""
+        await self.stop()
+        self.copied = (self.site.data / "messages.db").read_bytes(), self.needed, self.messages, self.secrets
+
+    async def copy_back(self):
+        data, self.needed, self.messages, self.secrets = self.copied
+        await self.configure([*self.keys, *sorted(self.needed)])
+        (self.site.data / "messages.db").write_bytes(data)
+        await self.reseal()
+
 
 @pytest.mark.parametrize("run_seed", [0, *(pytest.param(n, marks=pytest.mark.extended) for n in range(1, 12))])
 async def test_no_order_of_steps_loses_or_reveals_anything(site, run_seed):
     machine = Machine(site, rng := random.Random(run_seed))
     steps = ["start", "stop", "change", "swap", "retire", "undo", "send", "send", "reseal", "back_up", "restore"]
-    for name in ("back_up", *rng.choices(steps, k=40), "send", "start"):
+    for name in ("back_up", "copy", *rng.choices([*steps, "copy", "copy_back"], k=48), "send", "start"):
         await machine.step(name)
 
 
@@ -196,6 +207,7 @@ async def test_no_order_of_steps_loses_or_reveals_anything(site, run_seed):
         "change start undo start",
         "send change reseal swap reseal send",
         "send back_up change reseal undo restore send start",
+        "send copy change reseal undo copy_back send start",
     ],
 )
 async def test_an_unusual_order_of_steps(site, steps):
