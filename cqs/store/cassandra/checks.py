@@ -5,14 +5,15 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.driver.names import resolve_hosts
-from cqs.store.cassandra.dry_run import Objection, Verdict, try_statements
-from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
+from cqs.store.cassandra.dry_run import Objection, Verdict, measure_largest_body, try_statements
+from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look, read_topics
 from cqs.store.repair_status import RepairStatus
 from cqs.util.finding import Finding, Level, check_clock, error, ok, warning
 from cqs.util.plural import counted, plural
@@ -57,8 +58,13 @@ async def _check_statements(options: Options, clock: Clock, found: ProbeResult) 
         return [warning("guardrails", untried, "correct the error about Cassandra, and run cqs doctor again")]
     is_global = len((found.replication or {}).keys() - {"class"}) > 1
     options = replace(options, datacenter=_choose_datacenter(options, found))
+    topics = []
+    with suppress(StoreUnavailable):  # The check of the definitions reports that, and a guardrail may be the cause.
+        topics = await read_topics(options) if found.has_topics else []
     try:
-        objections = await try_statements(options, clock, has_topics=found.has_topics, is_global=is_global)
+        objections = await try_statements(
+            options, clock, has_topics=found.has_topics, is_global=is_global, body_bytes=measure_largest_body(topics)
+        )
     except StoreUnavailable as failure:
         return [warning("guardrails", f"{untried}: {failure}", "run cqs doctor again")]
     return assess_objections(objections, options)

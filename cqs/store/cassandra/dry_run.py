@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import Enum
@@ -32,13 +32,14 @@ from cqs.store.cassandra.driver.errors import reason_of_node
 from cqs.store.cassandra.driver.session import PAGE_ROWS
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Kind, Statement
+from cqs.topic import Topic
 
 NODES_AT_ONCE = 8
 BEHIND_MS_MAX = 86_400_000
 """A lease that ends is recorded with the time at which it began, which may be over twelve hours ago."""
 BODY_BYTES_MAX = (1 << 20) + 1_024
 """The largest message, with room for what encryption adds."""
-_PAYLOADS = ("body", "meta")
+_ESCAPE_BYTES, _ENVELOPE_BYTES = 6, 8_192
 _UNUSED_NUMBER = -(1 << 63)
 _TIMESTAMP = "[timestamp]"
 _SERVER_TEXT = re.compile(r'message="(.*?)"?$', re.DOTALL)
@@ -61,12 +62,20 @@ class Objection:
     text: str
 
 
-async def try_statements(options: Options, clock: Clock, *, has_topics: bool, is_global: bool) -> list[Objection]:
+def measure_largest_body(topics: Iterable[Topic]) -> int:
+    """In bytes. A topic stores copies in their JSON envelope, where each byte of the message may need an escape."""
+    sizes = [one.message_size_max for one in topics if not all(each.is_raw for each in one.subscriptions)]
+    return max(BODY_BYTES_MAX, max(sizes, default=0) * _ESCAPE_BYTES + _ENVELOPE_BYTES)
+
+
+async def try_statements(
+    options: Options, clock: Clock, *, has_topics: bool, is_global: bool, body_bytes: int = BODY_BYTES_MAX
+) -> list[Objection]:
     """Leaves only a tombstone for each table and node. Skips nodes that are down. `is_global`: the keyspace is in
     several data centres. Raises StoreUnavailable if no node answers."""
     wanted = cql.ALL + cql.TOPICS if has_topics else cql.ALL
     named = {name: one for name, one in vars(cql).items() if isinstance(one, Statement) and one in wanted}
-    link = _DryRun(options, clock, named, is_global)
+    link = _DryRun(options, clock, named, is_global, body_bytes)
     await link.connect()
     try:
         with connect.quiet_driver():
@@ -76,9 +85,12 @@ async def try_statements(options: Options, clock: Clock, *, has_topics: bool, is
 
 
 class _DryRun(connect.ClusterConnection):
-    def __init__(self, options: Options, clock: Clock, named: Mapping[str, Statement], is_global: bool) -> None:
+    def __init__(
+        self, options: Options, clock: Clock, named: Mapping[str, Statement], is_global: bool, body_bytes: int
+    ) -> None:
         super().__init__(options, reaches_all=True)
         self._clock, self._named, self._is_global = clock, named, is_global
+        self._payloads = {"body": bytes(body_bytes), "meta": bytes(BODY_BYTES_MAX)}
         self._prepared: dict[Statement, Any] = {}
 
     def try_nodes(self) -> list[Objection]:
@@ -120,7 +132,7 @@ class _DryRun(connect.ClusterConnection):
         prepared = self._prepared[statement]
         markers = prepared.column_metadata or []
         partition_key = self._find_partition_key(markers[0]) if markers else {}
-        values = [_make_extreme(marker, partition_key, key) for marker in markers]
+        values = [self._payloads.get(marker.name) or _make_extreme(marker, partition_key, key) for marker in markers]
         if statement.kind is Kind.READ:
             bound = prepared.bind(values)
             bound.fetch_size = PAGE_ROWS
@@ -167,8 +179,6 @@ def _make_extreme(marker: Any, partition_key: Mapping[str, str], key: int) -> ob
         return [_make_element(element, number) for number in numbers]
     if marker.name in partition_key:
         return _make_unused(partition_key[marker.name], key)
-    if marker.name in _PAYLOADS:
-        return bytes(BODY_BYTES_MAX)
     return {"[ttl]": TTL_S_MAX, "[limit]": PAGE_ROWS}.get(marker.name) or _make_element(marker.type, 1)
 
 

@@ -111,6 +111,16 @@ async def read_definitions(
         await session.close()
 
 
+async def read_topics(options: Options) -> list[Topic]:
+    """Of a keyspace that has their table. Raises StoreUnavailable."""
+    session = Session(options)
+    await session.connect()
+    try:
+        return await Topics(session, options).list_all()
+    finally:
+        await session.close()
+
+
 async def _nodes(link: ClusterConnection, clock: Clock) -> list[NodeProbe]:
     before_ms = clock.now_ms()
     answers = await link.ask_each(_LOCAL)

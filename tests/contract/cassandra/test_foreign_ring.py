@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 
+import boto3
 import pytest
 
 from cqs.errors import StoreUnavailable
@@ -14,8 +15,9 @@ from deploy.cluster.jars import IS_VERSION_4, VERSION
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.integration.doctor_case import Told, doctor
-from tests.integration.process import until
+from tests.integration.process import serving, until
 from tests.needs import needs
+from tests.receiver import Receiver
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(600)]
 TOO_STRICT = {
@@ -103,3 +105,22 @@ def test_the_doctor_names_each_guardrail_that_is_too_strict(tmp_path: Path) -> N
 
     named = {(level, to_do.split()[3]) for level, part, _, to_do in found if part == "guardrails"}
     assert named == set(TOO_STRICT.values()), found
+
+
+@pytest.mark.skipif(IS_VERSION_4, reason="Cassandra 4.1 has no such guardrail")
+@pytest.mark.parametrize(("limit", "size"), [("2MiB", 256 << 10), ("7MiB", 1 << 20)])
+def test_the_largest_notification_fits_the_documented_guardrail_and_the_doctor_knows_when(limit, size, tmp_path):
+    with build_ring(f"column_value_size_fail_threshold: {limit}") as ring, Receiver() as receiver:
+        options = apply_schema(ring)
+        with serving("--data-dir", str(tmp_path), *to_flags(options)) as server:
+            keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+            sns = boto3.client("sns", "us-east-1", endpoint_url=server.endpoint, **keys)
+            topic = sns.create_topic(Name="large", Attributes={"MaximumMessageSize": str(size)})["TopicArn"]
+            receiver.subscribe(sns, topic, "/")
+            sns.publish(TopicArn=topic, Message="\x01" * size)
+            assert receiver.wait_for("/")[0].text == "\x01" * size
+            assert [level for level, _ in examine(options, tmp_path).about("guardrails")] == ["ok"]
+
+            sns.set_topic_attributes(TopicArn=topic, AttributeName="MaximumMessageSize", AttributeValue="1048576")
+            ((level, text),) = examine(options, tmp_path).about("guardrails")
+            assert (level, "column_value_size" in text) == (("error", True) if limit == "2MiB" else ("ok", False))

@@ -151,8 +151,10 @@ def test_each_protocol_gets_its_own_text(sns, sqs, new_topic, subscribe, receive
         verify(json.loads(one.body))
 
 
-def test_the_largest_message_arrives_though_its_envelope_is_six_times_as_large(sns, new_topic, receiver):
-    topic, text = new_topic(MaximumMessageSize="1048576"), "\x01" * (1 << 20)
+def test_the_largest_message_arrives_though_its_envelope_is_six_times_as_large(sns, new_topic, receiver, request):
+    """The shared ring's guardrail allows 5 MiB. test_foreign_ring.py sends the full size to Cassandra."""
+    size = 850 << 10 if request.node.callspec.params["server"] == "cassandra_ring" else 1 << 20
+    topic, text = new_topic(MaximumMessageSize=str(size)), "\x01" * size
     receiver.subscribe(sns, topic, "/")
 
     sns.publish(TopicArn=topic, Message=text)
