@@ -20,6 +20,7 @@ SELECTIONS = {
         *("-m", "not slow and not needs and not extended"),
         *("tests/unit", "tests/protocol", "tests/consumer", "tests/console"),
         *("--ignore=tests/console/browser", "--ignore=tests/console/test_reports.py"),  # need Playwright and Spark
+        *("--ignore=tests/console/test_live_audit.py", "--ignore=tests/unit/deploy/test_helm.py"),  # need Spark
         "--deselect=tests/unit/test_spark_absent.py::test_a_crash_is_not_taken_for_a_violation[words2]",  # needs Spark
     ],
     # The libraries that only a real server uses: uvloop, OpenTelemetry, Django, hiredis and the stores' drivers.
