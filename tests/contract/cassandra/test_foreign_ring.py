@@ -107,10 +107,10 @@ def test_the_doctor_names_each_guardrail_that_is_too_strict(tmp_path: Path) -> N
     assert named == set(TOO_STRICT.values()), found
 
 
-@pytest.mark.skipif(IS_VERSION_4, reason="Cassandra 4.1 has no such guardrail")
 @pytest.mark.parametrize(("limit", "size"), [("2MiB", 256 << 10), ("7MiB", 1 << 20)])
 def test_the_largest_notification_fits_the_documented_guardrail_and_the_doctor_knows_when(limit, size, tmp_path):
-    with build_ring(f"column_value_size_fail_threshold: {limit}") as ring, Receiver() as receiver:
+    guardrails = [] if IS_VERSION_4 else [f"column_value_size_fail_threshold: {limit}"]  # 4.1 lacks it.
+    with build_ring(*guardrails) as ring, Receiver() as receiver:
         options = apply_schema(ring)
         with serving("--data-dir", str(tmp_path), *to_flags(options)) as server:
             keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
@@ -123,4 +123,5 @@ def test_the_largest_notification_fits_the_documented_guardrail_and_the_doctor_k
 
             sns.set_topic_attributes(TopicArn=topic, AttributeName="MaximumMessageSize", AttributeValue="1048576")
             ((level, text),) = examine(options, tmp_path).about("guardrails")
-            assert (level, "column_value_size" in text) == (("error", True) if limit == "2MiB" else ("ok", False))
+            is_refused = bool(guardrails) and limit == "2MiB"
+            assert (level, "column_value_size" in text) == ("error" if is_refused else "ok", is_refused)
