@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import json
 import sys
+import threading
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 from itertools import count, islice
@@ -67,7 +68,7 @@ class Site:
 
     def __init__(self, twin):
         self.town, self.twin, self.now_s = Town(), twin, 1_000.0
-        self.listeners, self.clients = [], []
+        self.listeners, self.clients, self.sending = [], [], threading.Lock()
 
     async def listen(self, bench):
         self.listeners.append(await Listener(bench).listen())
@@ -90,7 +91,8 @@ class Site:
     async def send(self, client):
         """Returns who got the message, once the refresh that it may have started is over."""
         before = [one.calls[SEND] for one in self.listeners]
-        await run(client.send_message, URL, "a")
+        with self.sending:
+            await run(client.send_message, URL, "a")
         await eventually(lambda: not is_refreshing(client))
         [got] = [one for one, count in zip(self.listeners, before, strict=True) if one.calls[SEND] > count]
         return got
@@ -123,7 +125,16 @@ def refuse(status, code):
 
 @pytest.fixture(params=[AsyncClient, Client])
 async def site(request, monkeypatch):
-    site = Site(request.param)
+    site, refresh = Site(request.param), routing.Routes.refresh
+
+    async def refresh_after_the_send(*arguments):
+        """Or its thread could finish before the send that started it has picked a node."""
+        with site.sending:
+            pass
+        await refresh(*arguments)
+
+    if site.twin is Client:
+        monkeypatch.setattr(routing.Routes, "refresh", refresh_after_the_send)
     monkeypatch.setattr(routing, "monotonic", lambda: site.now_s)
     replace_in(monkeypatch, caller, "random.uniform", lambda *_: 0)
     monkeypatch.setattr(caller, "_DESCRIBE_S", 60)
