@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from cqs.clock import Clock
@@ -58,15 +57,19 @@ async def _check_statements(options: Options, clock: Clock, found: ProbeResult) 
         return [warning("guardrails", untried, "correct the error about Cassandra, and run cqs doctor again")]
     is_global = len((found.replication or {}).keys() - {"class"}) > 1
     options = replace(options, datacenter=_choose_datacenter(options, found))
-    topics = []
-    with suppress(StoreUnavailable):  # The check of the definitions reports that, and a guardrail may be the cause.
+    topics, unread = [], ""
+    try:
         topics = await read_topics(options) if found.has_topics else []
+    except StoreUnavailable as failure:  # A guardrail may be the cause, which the statements then show.
+        unread = f"the largest message of a topic was not tried against the ring's guardrails: {failure}"
     try:
         objections = await try_statements(
             options, clock, has_topics=found.has_topics, is_global=is_global, body_bytes=measure_largest_body(topics)
         )
     except StoreUnavailable as failure:
         return [warning("guardrails", f"{untried}: {failure}", "run cqs doctor again")]
+    if unread and not objections:
+        return [warning("guardrails", unread, "run cqs doctor again")]
     return assess_objections(objections, options)
 
 

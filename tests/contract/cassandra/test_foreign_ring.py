@@ -9,8 +9,10 @@ from pathlib import Path
 import boto3
 import pytest
 
+from cqs.clock import SystemClock
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra import Options, schema
+from cqs.store.cassandra import Options, checks, schema
+from cqs.util.finding import Level
 from deploy.cluster.jars import IS_VERSION_4, VERSION
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.contract.cassandra.home import SECONDS_MAX, ask
@@ -71,6 +73,17 @@ async def test_the_tables_get_the_compaction_of_the_rings_version(options: Optio
 async def test_a_role_that_may_not_create_the_keyspace_is_told_what_to_ask_for(ring: Ring) -> None:
     with pytest.raises(StoreUnavailable, match=r"may not create it.*CREATE KEYSPACE.*; GRANT ALL PERMISSIONS"):
         await schema.apply(options_of(ring, "other"), {})
+
+
+async def test_the_guardrails_do_not_pass_while_the_topics_are_unread(options, monkeypatch):
+    async def time_out(_):
+        raise StoreUnavailable("timed out")
+
+    monkeypatch.setattr(checks, "read_topics", time_out)
+    (finding,) = [one for one in await checks.check_cassandra(options, SystemClock()) if one.part == "guardrails"]
+
+    assert finding.level is Level.WARNING
+    assert "timed out" in str(finding)
 
 
 def test_a_check_that_cannot_run_names_the_grant_that_lets_it(ring: Ring, options: Options, tmp_path: Path) -> None:
