@@ -9,7 +9,7 @@ from cqs.cache.interface import Outcome, QueueCache, Ticket
 from cqs.clock import Clock
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
-from cqs.coherence.entries import to_changed_lease
+from cqs.coherence.entries import to_changed_lease, to_previous_lease
 from cqs.coherence.loading.epochs import UNKNOWN, Epochs
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
@@ -102,8 +102,9 @@ class LeasePath:
         return Ticket(address, found.receive_number) if found and found.receive_number else None
 
     async def store_leases(self, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> None:
-        """Stores the new ends (ms) of leases that `hide` changed in the cache. A message that has been received again
-        since is skipped: its new receiver stores the lease. The cache may be lost before the store has the change:
+        """Stores the new ends (ms) of leases that `hide` changed in the cache. A lease that has ended is stored even
+        if its message has been taken again, since that take may wait for it (`recovery.shortened_leases`).
+        The cache may be lost before the store has the change:
 
             this node                      cache                       a filler
             ─────────                      ─────                       ────────
@@ -120,6 +121,11 @@ class LeasePath:
             to_changed_lease(entry, until_ms)
             for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
             if entry is not None and entry.receive_number == number
+        ]
+        leases += [
+            to_previous_lease(entry, number, until_ms)
+            for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
+            if entry is not None and entry.receive_number > number and until_ms <= self.clock.now_ms()
         ]
         held = {one.address for one in cached if one and (one.receive_number, one.visible_ms) == last[one.address]}
         if leases:

@@ -24,7 +24,7 @@ from cqs import ids
 from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
-from cqs.coherence.entries import to_changed_lease, to_requeued_lease
+from cqs.coherence.entries import to_changed_lease, to_previous_lease, to_requeued_lease
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import LOAD_S_MAX, Filler
 from cqs.coherence.paths.write_path import WritePath
@@ -194,6 +194,8 @@ class Pools:
         self.waiters.wake(queue.uid, 1, queue.shard)
         if entry.receive_number == ticket.receive_number:
             await self.store.lease(queue, [to_changed_lease(entry, until_ms)])
+        elif entry.receive_number > ticket.receive_number and until_ms <= self.clock.now_ms():
+            await self.store.lease(queue, [to_previous_lease(entry, ticket.receive_number, until_ms)])
         return outcome
 
     async def cancel(self, queue: Queue, addresses: Sequence[int]) -> list[Outcome]:

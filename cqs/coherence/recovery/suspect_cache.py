@@ -13,6 +13,7 @@ from cqs.coherence.entries import to_entry, to_state
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.lost_leases import LostLeases
+from cqs.coherence.recovery.shortened_leases import ShortenedLeases
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -35,6 +36,7 @@ class SuspectCache:
     updates: CacheUpdates
     releases: Releases
     lost_leases: LostLeases
+    shortened_leases: ShortenedLeases
 
     async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
         """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
@@ -72,6 +74,8 @@ class SuspectCache:
             if attempt_id:
                 raise ServiceUnavailable from error
             return []
+        if not attempt_id:  # Its repeat may have found the lease ended, and delivered the message.
+            await self.shortened_leases.watch(queue, foreign, leases)
         await self.updates.remove(queue, sorted(gone))
         return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
 
