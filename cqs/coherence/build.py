@@ -299,7 +299,13 @@ class Coherence:
             updates=self.updates,
             releases=self.releases,
             lost_leases=self.lost_leases,
-            shortened_leases=ShortenedLeases(clock=clock, store=store, background=background, releases=self.releases),
+            shortened_leases=ShortenedLeases(
+                clock=clock,
+                store=store,
+                background=background,
+                releases=self.releases,
+                fallback_leases=self.fallback_leases,
+            ),
         )
         self.without_cache = WithoutCache(
             cluster=cluster,

@@ -134,4 +134,5 @@ def to_changed_lease(entry: Entry, until_ms: int) -> Lease:
 
 def to_previous_lease(entry: Entry, receive_number: int, until_ms: int) -> Lease:
     """The lease before the entry's last take, with a new end. The store ignores it once it has that take's lease."""
-    return Lease(entry.address, until_ms, max(0, entry.receive_count - 1), entry.first_receive_ms, receive_number)
+    count = entry.receive_count - (entry.state is State.IN_FLIGHT)  # A take that was undone is off the count already.
+    return Lease(entry.address, until_ms, max(0, count), entry.first_receive_ms, receive_number)

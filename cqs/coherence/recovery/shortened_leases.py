@@ -18,9 +18,11 @@ from dataclasses import dataclass
 
 from cqs.cache.interface import Received
 from cqs.clock import Clock
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.releases import Releases
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store
 from cqs.util.tasks import Background
 
@@ -35,6 +37,7 @@ class ShortenedLeases:
     store: Store
     background: Background
     releases: Releases
+    fallback_leases: FallbackLeases
 
     def __post_init__(self) -> None:
         self._watches = 0
@@ -65,12 +68,16 @@ class ShortenedLeases:
     ) -> list[tuple[Received, Lease]]:
         """Returns those whose lease may still end early."""
         stored = await self.store.leases(queue, [one.address for one, _ in watched])
+        shard, now_ms = shard_of(queue), self.clock.now_ms()
+        own = self.fallback_leases.get_active(shard, now_ms)
         ended, left = [], []
         for (one, old), new in zip(watched, stored, strict=True):
             if new is None or new.receive_number != old.receive_number:
                 continue
-            if new.hidden_until_ms < old.hidden_until_ms and new.hidden_until_ms <= self.clock.now_ms():
+            if new.hidden_until_ms < old.hidden_until_ms and new.hidden_until_ms <= now_ms:
                 ended.append(one)
+                if own.get(one.address) == old:  # It was ended through another node, and would stop the next take too.
+                    self.fallback_leases.discard(shard, [one.address])
             else:
                 left.append((one, old))
         if ended:

@@ -100,3 +100,36 @@ async def test_the_ended_lease_does_not_replace_the_next_receivers(name, monkeyp
 
     ((second,),) = answers
     assert await town.store.leases(queue, [held.received.address]) == to_leases([second.received])
+
+
+async def test_a_take_that_was_undone_meanwhile_leaves_the_stored_count(monkeypatch):
+    town, a, b, queue, held = await hold_one("orders", monkeypatch)
+    lookup = town.cache.lookup
+
+    async def fail_to_receive_first(*arguments):
+        monkeypatch.setattr(town.cache, "lookup", lookup)
+        town.store.fail("leases", StoreUnavailable("busy"))
+        with pytest.raises(StoreUnavailable):
+            await b.receive(queue)
+        return await lookup(*arguments)
+
+    monkeypatch.setattr(town.cache, "lookup", fail_to_receive_first)
+    await change(a.engine, queue, held.handle, 0)
+
+    (lease,) = await town.store.leases(queue, [held.received.address])
+    assert (lease.receive_count, lease.hidden_until_ms) == (1, town.clock.now_ms())
+
+
+async def test_a_lease_that_one_node_gave_from_the_store_can_be_ended_through_another():
+    town, a, b, queue = await two_nodes("orders", visibility_ms=HOUR_MS)
+    await a.send(queue, "held")
+    await town.lose_cache(queue)
+    (held,) = await b.receive(queue)
+    town.cache.mend()
+    await town.pass_ms(60_000)
+    assert await b.receive(queue) == []
+    await town.pass_ms(5_000)
+
+    await change(a.engine, queue, held.handle, 0)
+
+    assert [*await receive_counts(town, b, queue), *await receive_counts(town, b, queue)] == [2]
