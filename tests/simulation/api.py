@@ -116,7 +116,8 @@ class Api:
             self._shared[action] += connection.run is self._last_run
             self._last_run = connection.run
         if reply.status != 200:
-            raise dict(reply.headers)[b"error"]
+            # The collector does not see into a reply, so one that kept the error and its frames would never be freed.
+            raise reply.headers.pop(0)[1]
         return json.loads(reply.body or b"{}")
 
 

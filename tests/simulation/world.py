@@ -106,6 +106,7 @@ class World:
             finally:
                 count = len(self.trace.steps)
                 self.loop.close()
+                self.loop.errors.clear()  # Their frames lead back here through structs that the collector can't see.
                 del self.trace.steps[count:]
         if errors:
             raise errors[0]
