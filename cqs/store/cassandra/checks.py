@@ -12,7 +12,7 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.driver.names import resolve_hosts
 from cqs.store.cassandra.dry_run import Objection, Verdict, measure_largest_body, try_statements
-from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look, read_topics
+from cqs.store.cassandra.probe import TOMBSTONES_SETTING, NodeProbe, ProbeResult, look, read_topics
 from cqs.store.repair_status import RepairStatus
 from cqs.util.finding import Finding, Level, check_clock, error, ok, warning
 from cqs.util.plural import counted, plural
@@ -23,6 +23,8 @@ COPIES_MIN = 3
 VERSION_MIN = (4, 1)
 """The first with Paxos v2."""
 NAMED_MAX = 3
+STOCK_TOMBSTONES_MAX = 100_000
+"""In a partition, before Cassandra 4.1 logs a warning. 5.0 has no such default."""
 _GUARDRAIL = re.compile(r"Guardrail (\w+) violated")
 _DURABLE = ("group", "batch")
 
@@ -137,7 +139,12 @@ def assess_cluster(part: str, options: Options, found: ProbeResult) -> list[Find
     if answered < len(found.nodes):
         count = f"{answered} of {count} {plural(answered, 'answers', 'answer')}"
     in_order = ok(part, f"Cassandra {versions}, {count}, keyspace {options.keyspace} in order")
-    return [*_nodes(found), *_check_unread(part, options, found), *(wrong or [in_order])]
+    return [
+        *_nodes(found),
+        *_check_tombstones(options, found),
+        *_check_unread(part, options, found),
+        *(wrong or [in_order]),
+    ]
 
 
 def _nodes(found: ProbeResult) -> Iterator[Finding]:
@@ -163,6 +170,17 @@ def _assess_paxos(part: str, variant: str) -> Finding:
     else:
         risk = "FIFO sends can wait several seconds after a Cassandra node is lost"
     return warning(part, f"paxos_variant is {variant}: {risk}", "set paxos_variant: v2 in cassandra.yaml")
+
+
+def _check_tombstones(options: Options, found: ProbeResult) -> Iterator[Finding]:
+    if nodes := [node for node in found.nodes if 0 < node.tombstones_max <= STOCK_TOMBSTONES_MAX]:
+        deletes = options.rows * min(node.tombstones_max for node in nodes)
+        yield warning(
+            "tombstones",
+            f"Cassandra at {_name_some([node.address for node in nodes])} will log warnings when it compacts a queue "
+            f"that had {deletes:,} deletes within gc_grace; reads skip those tombstones",
+            f"raise {TOMBSTONES_SETTING} in cassandra.yaml: see Guardrails in docs/reference/databases.md",
+        )
 
 
 def _check_unread(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:

@@ -26,7 +26,11 @@ from cqs.store.served import ServedMark
 from cqs.topic import Topic
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
-_SETTINGS = "SELECT name, value FROM system_views.settings WHERE name IN ('commitlog_sync', 'paxos_variant')"
+TOMBSTONES_SETTING = "compaction_tombstone_warning_threshold"
+_SETTINGS = (
+    "SELECT name, value FROM system_views.settings "
+    f"WHERE name IN ('commitlog_sync', 'paxos_variant', '{TOMBSTONES_SETTING}')"
+)
 _REPLICATION = "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = %s"
 
 
@@ -34,7 +38,8 @@ _REPLICATION = "SELECT replication FROM system_schema.keyspaces WHERE keyspace_n
 class NodeProbe:
     """One node. `problem`: why it did not answer, "" = it did. `datacenter` is known in both cases, from other nodes;
     the rest only if it answered. `sync`, `paxos`: commitlog_sync and paxos_variant, "" = unknown, for the reason in
-    `unread`. `ahead_ms`: its clock relative to ours."""
+    `unread`. `ahead_ms`: its clock relative to ours. `tombstones_max`: it logs a warning when it writes a partition
+    with more; 0 = never."""
 
     address: str
     problem: str = ""
@@ -44,6 +49,7 @@ class NodeProbe:
     ahead_ms: float = 0.0
     paxos: str = ""
     unread: str = ""
+    tombstones_max: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +149,8 @@ def _add_settings(node: NodeProbe, answer: list[Row] | Exception) -> NodeProbe:
         return replace(node, unread=str(answer))
     found = {name: value for name, value in answer}
     sync, paxos = found.get("commitlog_sync") or "", found.get("paxos_variant") or ""
+    if (threshold := found.get(TOMBSTONES_SETTING) or "").isdecimal():
+        node = replace(node, tombstones_max=int(threshold))
     return replace(node, sync=sync, paxos=paxos, unread="" if sync and paxos else "the node does not report both")
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import replace
@@ -22,6 +23,7 @@ from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.low_water import LATE_KEPT_MS
 from cqs.store.cassandra.messages import _insert
 from cqs.testing.clock import ManualClock
+from deploy.cluster.jars import IS_VERSION_4
 from tests.cassandra_server import Ring
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held
@@ -31,6 +33,8 @@ pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 
 BURST, TURN_MS, TURNS_PER_STEP = 128, 12_800, 5
 MINUTE_MS = 60_000
+FLUSHED_TOMBSTONES = re.compile(r"BigTableWriter - Writing \d+ tombstones to \w+/messages:")
+"""4.1 logs this for any partition with 100,000 deletes, whether they are read or not. `cqs doctor` warns of that."""
 
 
 class Traffic:
@@ -88,7 +92,8 @@ class TestAge(OnCassandra):
     def _without_warnings(self, cassandra_ring: Ring, keyspace: Options) -> Iterator[None]:
         before = len(cassandra_ring.read_warnings())
         yield
-        assert [line for line in cassandra_ring.read_warnings()[before:] if keyspace.keyspace in line] == []
+        lines = [line for line in cassandra_ring.read_warnings()[before:] if keyspace.keyspace in line]
+        assert [line for line in lines if not (IS_VERSION_4 and FLUSHED_TOMBSTONES.search(line))] == []
 
     @pytest.mark.parametrize("steps", [8, pytest.param(225, marks=pytest.mark.extended, id="four hours")])
     async def test_sweeps_pass_a_tombstone_a_few_times_even_behind_a_message_that_stays(

@@ -95,6 +95,8 @@ def test_a_check_that_cannot_run_names_the_grant_that_lets_it(ring: Ring, option
     ring.administer(grant)
 
     until(lambda: "commitlog_sync is periodic" in str(examine(options, tmp_path).findings), SECONDS_MAX)
+    tombstones = examine(options, tmp_path).about("tombstones")
+    assert [(level, "10,000,000 deletes" in text) for level, text in tombstones] == [("warning", True)] * IS_VERSION_4
 
 
 async def test_the_log_records_each_kind_of_complaint(ring: Ring, options: Options) -> None:
