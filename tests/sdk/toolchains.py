@@ -81,7 +81,7 @@ def serverless_folder() -> Path:
     with _fetching(folder, sources / "package.json") as is_missing:
         shutil.copytree(sources, folder, dirs_exist_ok=True)
         if is_missing:
-            run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
+            _install_node_packages(folder)
     return folder
 
 
@@ -113,7 +113,7 @@ def template_tools_folder() -> Path:
     with _fetching(folder, sources / "package.json") as is_missing:
         if is_missing:
             shutil.copy(sources / "package.json", folder)
-            run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
+            _install_node_packages(folder)
     return folder
 
 
@@ -254,6 +254,12 @@ def _fetching(folder: Path, pins: Path) -> Iterator[bool]:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield not stamp.exists() or stamp.read_bytes() != pins.read_bytes()
         shutil.copyfile(pins, stamp)
+
+
+def _install_node_packages(folder: Path) -> None:
+    """Starts afresh, since npm takes a package that an interrupted run has half unpacked for complete."""
+    shutil.rmtree(folder / "node_modules", ignore_errors=True)
+    run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
 
 
 def _version(text: str) -> tuple[int, ...]:
