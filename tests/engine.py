@@ -43,7 +43,6 @@ from cqs.testing.listener import RecordingListener
 from tests.cache_servers import WatchedCache
 
 ACCOUNT = "000000000000"
-TURNS_MAX = 10_000
 PATIENCE_S = 90
 """A timeout that only a broken test reaches."""
 WAIT_MS = 600_000
@@ -245,15 +244,6 @@ async def sleeping(engine, pause, work):
     """Awaits `work`, and calls `pause(ms)` instead of each sleep on the engine's clock."""
     with mock.patch.object(engine.clock, "sleep", lambda duration_s: pause(round(duration_s * 1_000))):
         return await work
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Yields to other tasks until the condition holds. Raises AssertionError after TURNS_MAX turns."""
-    for _ in range(TURNS_MAX):
-        if condition():
-            return
-        await asyncio.sleep(0)
-    raise AssertionError("it never came true")
 
 
 async def make_bench(

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 from urllib.request import urlopen
 
-from tests.integration.process import until
+from tests.waiting import wait_until
 
 HANG, HANG_UP = "hang", "hang up"
 HANG_S_MAX = 600
@@ -58,7 +58,7 @@ class Receiver(ThreadingHTTPServer):
         return [call for call in self.calls if call.path == path]
 
     def wait_for(self, path, count=1):
-        until(lambda: len(self.list_calls(path)) >= count)
+        wait_until(lambda: len(self.list_calls(path)) >= count)
         return self.list_calls(path)
 
     def subscribe(self, sns, topic, path, login="", **attributes):
@@ -66,7 +66,7 @@ class Receiver(ThreadingHTTPServer):
         protocol, _, place = self.url.partition("://")
         members = {"Protocol": protocol, "Endpoint": f"{protocol}://{login}{place}{path}", "Attributes": attributes}
         arn = sns.subscribe(TopicArn=topic, ReturnSubscriptionArn=True, **members)["SubscriptionArn"]
-        until(lambda: path in self.confirmed)
+        wait_until(lambda: path in self.confirmed)
         return arn
 
 

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from datetime import UTC, datetime
+from functools import partial
 from http.client import HTTPConnection, HTTPMessage
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -26,6 +27,7 @@ from deploy.cluster.guardrails import PASSWORD, ROLE, SUPERUSER
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Ring
 from deploy.cluster.started import Started
+from tests import waiting
 from tests.crash.raw_client import FORM, decode_sns, encode_sns
 from tests.needs import absent
 
@@ -188,14 +190,4 @@ def copy_sample(source: Path, directory: Path) -> dict[str, Any]:
     return json.loads((directory / "expected.json").read_bytes())
 
 
-def wait_until(condition: Callable[[], Any]) -> Any:
-    """Returns the condition's first true result. A rejected call counts as false."""
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            if result := condition():
-                return result
-        except Rejected as error:
-            result = error
-        assert time.monotonic() < deadline, f"still {result!r}"
-        time.sleep(0.05)
+wait_until = partial(waiting.wait_until, ignoring=Rejected)

@@ -12,7 +12,8 @@ from cqs.runtime.mounts import FormUpload
 from cqs.util.fair_semaphore import FairSemaphore
 from tests.console.desk import Desk
 from tests.protocol.test_admission import occupy
-from tests.protocol.world import eventually, make_world, read_answer
+from tests.protocol.world import make_world, read_answer
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -23,8 +23,9 @@ from cqs.service import queues
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS
 from tests.console.message_helpers import ORDERS, there
-from tests.engine import ACCOUNT, make_bench, until
+from tests.engine import ACCOUNT, make_bench
 from tests.patching import replace_in
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -311,7 +312,9 @@ async def told(desk: Desk, action: str) -> list[ChangeRecord]:
 
 
 async def settled(desk: Desk) -> None:
-    await until(lambda: not [one for one in desk.console.pending_changes.in_account(ACCOUNT) if one.task is not None])
+    await yield_until(
+        lambda: not [one for one in desk.console.pending_changes.in_account(ACCOUNT) if one.task is not None]
+    )
     await desk.console.pending_changes.end()
 
 

@@ -20,7 +20,8 @@ from cqs.service.peek import oldest
 from cqs.store.interface import StoreHost, StoreReport
 from tests.cluster import two_datacenters, unserved
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT, Bench, until
+from tests.engine import ACCOUNT, Bench
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -187,7 +188,7 @@ async def test_a_store_that_hangs_does_not_hang_pages_and_what_was_heard_stays(
     town.clock.advance_ms(PROBE_INTERVAL_MS)
     before = await probe.get()
     let_go.set()
-    await until(lambda: probe._probe._task is not None and probe._probe._task.done())
+    await yield_until(lambda: probe._probe._task is not None and probe._probe._task.done())
 
     assert await probe.get() is before
     assert before.asked_ms == town.clock.now_ms() - PROBE_INTERVAL_MS

@@ -24,8 +24,9 @@ from cqs.service.send import send_batch
 from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import there
-from tests.engine import ACCOUNT, until
+from tests.engine import ACCOUNT
 from tests.unit.service.moves.dead_letters import bury, one_pair
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -59,7 +60,7 @@ async def bodies(desk: Desk, name: str) -> list[str]:
 
 async def job_ended(desk: Desk) -> Job:
     job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await until(lambda: not job.is_running)
+    await yield_until(lambda: not job.is_running)
     return job
 
 
@@ -138,7 +139,7 @@ async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk,
     assert "0 of 4 moved" in page.words
     assert "10 per second" in page.words
     running = asyncio.ensure_future(move_runner.run(desk.bench.engine))
-    await until(lambda: not desk.bench.engine.moves.active())
+    await yield_until(lambda: not desk.bench.engine.moves.active())
     running.cancel()
     assert len(await bodies(desk, "orders")) == 3
     assert "done" in (await desk.get("/moves")).words
@@ -248,7 +249,7 @@ async def orders(desk: Desk) -> Queue:
 async def redriven(desk: Desk) -> Job:
     await desk.post(f"/q/{ACCOUNT}/dead.fifo/redrive", {"which": "matching"})
     job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await until(lambda: not job.is_running)
+    await yield_until(lambda: not job.is_running)
     return job
 
 
@@ -305,7 +306,7 @@ async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(
     monkeypatch.setattr(redrive, "AT_A_TIME", 1)
     await desk.post(f"/q/{ACCOUNT}/dead/redrive", which="matching")
     job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await until(lambda: not job.is_running)
+    await yield_until(lambda: not job.is_running)
 
     assert (job.status, job.done) == (JobStatus.FAILED, 1)
     assert len(await there(desk, dead)) == 2

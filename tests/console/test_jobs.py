@@ -9,7 +9,8 @@ import pytest
 
 from cqs.admin.state.jobs import Job, Jobs, JobStatus, TooManyJobs
 from cqs.testing.clock import ManualClock
-from tests.engine import ACCOUNT, until
+from tests.engine import ACCOUNT
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +26,7 @@ async def test_a_job_is_stopped_between_its_steps() -> None:
             await asyncio.sleep(0)
 
     job = jobs.start("count", "alice", ACCOUNT, work)
-    await until(lambda: steps > 3)
+    await yield_until(lambda: steps > 3)
     jobs.stop(job)
     await jobs.end()
 

@@ -19,7 +19,7 @@ from cqs.store.coordination import Node
 from cqs.store.interface import StoreFile, StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
 from tests.console.desk import Desk, make_desk
-from tests.engine import until
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -163,7 +163,7 @@ async def test_a_drained_node_answers_who_waits_and_lets_nobody_wait_long(desk: 
     queue = await desk.bench.create("orders")
     engine = desk.bench.engine
     waiting = asyncio.create_task(receive(engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: len(engine.waiters) == 1)
+    await yield_until(lambda: len(engine.waiters) == 1)
 
     page = await desk.post("/nodes/drain")
 

@@ -10,7 +10,8 @@ from cqs.admin.console import About
 from cqs.admin.state.probes import PROBE_INTERVAL_MS, HealthProbe
 from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
-from tests.engine import Bench, make_bench, until
+from tests.engine import Bench, make_bench
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -40,7 +41,7 @@ async def test_a_store_that_hangs_does_not_hang_the_page(monkeypatch: pytest.Mon
     assert store.asked == 1
 
     store.let_go.set()
-    await until(lambda: health._probe.last != "")
+    await yield_until(lambda: health._probe.last != "")
     assert "store does not answer: no quorum" in await health.problem()
     await health.end()
 

@@ -15,7 +15,8 @@ from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.message_helpers import there
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT, make_bench, until
+from tests.engine import ACCOUNT, make_bench
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +51,7 @@ async def ready(desk: Desk) -> int:
 
 
 async def done(desk: Desk) -> None:
-    await until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
+    await yield_until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
 
 
 async def purge(desk: Desk) -> str:
@@ -64,7 +65,7 @@ async def test_a_purge_is_done_when_the_time_is_over(patient: Desk, over: asynci
     assert "Undo" in words
     assert await ready(patient) == 2
     over.set()
-    await until(lambda: patient.bench.engine.registry.page(ACCOUNT, "", "", 1)[0].generation == 1)
+    await yield_until(lambda: patient.bench.engine.registry.page(ACCOUNT, "", "", 1)[0].generation == 1)
     assert await ready(patient) == 0
     assert "Undo" not in (await patient.get("/")).words
 
@@ -81,7 +82,7 @@ async def test_a_topic_is_deleted_when_the_time_is_over_unless_it_was_replaced(
     new = await make_topic(engine, "replaced", {})
 
     over.set()
-    await until(lambda: all(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    await yield_until(lambda: all(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert await topics.list_all(engine) == [new]
     assert "Topic does not exist" in (await patient.get("/")).words
@@ -109,7 +110,7 @@ async def test_what_waits_is_not_done_to_a_namesake_made_meanwhile(
     await patient.bench.send(await patient.bench.create("orders"), "another")
 
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert await ready(patient) == 1
 
@@ -133,7 +134,7 @@ async def test_what_waits_is_not_done_for_a_user_who_may_not_any_more(
         await patient.accounts.set_role("bob", role)
 
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert await ready(patient) == 2
 
@@ -148,7 +149,7 @@ async def test_what_waits_ends_with_all_sessions_of_its_user_but_not_with_one(
     await patient.post(way_out)
 
     over.set()
-    await until(
+    await yield_until(
         lambda: (
             patient.console.pending_changes.get(1) is None
             or patient.console.pending_changes.in_account(ACCOUNT)[0].problem != ""
@@ -196,7 +197,7 @@ async def test_what_fails_later_is_told_for_a_while(patient: Desk, over: asyncio
     await purge(patient)
     await purge(patient)
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert "Not done. orders will be purged: Nothing was done. Not purged" in (await patient.get("/")).words
     patient.bench.clock.advance_ms(UNDO_DELAY_MS + FAILED_SHOWN_MS + 1)

@@ -13,7 +13,8 @@ from cqs.identity import Role
 from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from tests.console.desk import Desk, Seen, make_desk
-from tests.engine import ACCOUNT, make_bench, until
+from tests.engine import ACCOUNT, make_bench
+from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -105,7 +106,7 @@ async def test_when_the_minute_is_over_nothing_is_put_back(desk: Desk, over: asy
     await save(desk, visibility_ms="2 m")
     last = number(desk)
     over.set()
-    await until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
+    await yield_until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
 
     assert "Too late" in (await desk.post(f"/undo/{last}")).words
     assert now(desk).settings.visibility_ms == 120_000

@@ -13,7 +13,8 @@ from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
 from cqs.runtime.mounts import FormUpload
 from tests.console.desk import Desk
-from tests.protocol.world import Door, eventually, make_world, read_answer
+from tests.protocol.world import Door, make_world, read_answer
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -17,12 +17,6 @@ def read_reasons(client):
     return sorted(one["MessageAttributes"]["cqs.reason"]["StringValue"] for one in receive(client, "jobs-dead"))
 
 
-async def until(is_so):
-    async with asyncio.timeout(60):
-        while not is_so():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 @asynccontextmanager
 async def consuming(app, **options):
     """Yields a function that counts the outcomes so far."""

@@ -13,7 +13,8 @@ from urllib.request import urlopen
 import pytest
 
 from tests.consumer import jobs
-from tests.consumer.helpers import count_messages, until
+from tests.consumer.helpers import count_messages
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]

@@ -7,7 +7,8 @@ import pytest
 
 from cqs.consumer import PermanentError
 from cqs.consumer.worker import manager, workers
-from tests.consumer.helpers import consuming, count_messages, read_reasons, receive, until
+from tests.consumer.helpers import consuming, count_messages, read_reasons, receive
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,8 @@ import pytest
 
 from cqs.consumer import App
 from tests.consumer import harmful_jobs as jobs
-from tests.consumer.helpers import count_messages, read_reasons, until
+from tests.consumer.helpers import count_messages, read_reasons
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 extended = pytest.mark.extended

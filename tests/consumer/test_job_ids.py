@@ -7,7 +7,8 @@ from click.testing import CliRunner
 
 from cqs.cli import cli
 from cqs.consumer import DuplicateJob, PreparedJob, get_current_job
-from tests.consumer.helpers import count_messages, receive, until
+from tests.consumer.helpers import count_messages, receive
+from tests.waiting import until
 
 
 def run(server, *words):

@@ -17,9 +17,10 @@ from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.transport.source import Change, Source
 from cqs.util import descendants
 from tests.consumer import harmful_jobs as jobs
-from tests.consumer.helpers import count_messages, receive, until
+from tests.consumer.helpers import count_messages, receive
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
 from tests.needs import needs
+from tests.waiting import until
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.slow

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.consumer.helpers import until
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
 from tests.needs import needs
+from tests.waiting import until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.slow, needs("unshare")]  # stands for Linux, which has /dev/shm

@@ -8,7 +8,8 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from cqs.consumer import App, get_current_job
-from tests.consumer.helpers import consuming, count_messages, receive, until
+from tests.consumer.helpers import consuming, count_messages, receive
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

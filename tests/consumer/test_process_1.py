@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from cqs.util.descendants import read_processes
-from tests.consumer.helpers import until
 from tests.consumer.test_harm import extended, site  # noqa: F401
 from tests.consumer.test_leaks import holding, list_left, start  # noqa: F401
 from tests.needs import absent, needs
+from tests.waiting import until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.slow, needs("unshare")]

@@ -3,7 +3,8 @@
 import pytest
 
 from cqs.errors import ConfigError
-from tests.consumer.helpers import consuming, count_messages, until
+from tests.consumer.helpers import consuming, count_messages
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

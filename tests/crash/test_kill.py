@@ -19,10 +19,10 @@ from cqs.store.sqlite.schema import FILE_NAME
 from tests.crash.ledger import REPEAT_S_MAX, Ledger
 from tests.crash.load import Load
 from tests.crash.raw_client import RawClient
-from tests.integration.process import until
 from tests.needs import needs
 from tests.postgres_server import run_postgres
 from tests.sdk.server_process import ServerProcess
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -139,7 +139,7 @@ async def test_messages_in_flight_stay_hidden_until_their_own_time(
             ids.append((await client.call("SendMessage", QueueUrl=url, MessageBody="held", **fifo))["MessageId"])
             received = await client.call("ReceiveMessage", QueueUrl=url, VisibilityTimeout=seconds)
             assert [message["MessageId"] for message in received["Messages"]] == ids[-1:]
-        await asyncio.to_thread(until, lambda: leases_in(tmp_path / "data" / FILE_NAME) == len(ids))
+        await asyncio.to_thread(wait_until, lambda: leases_in(tmp_path / "data" / FILE_NAME) == len(ids))
     await asyncio.to_thread(server.kill)
     await asyncio.to_thread(server.start)
     async with RawClient(server.port) as client:

@@ -28,6 +28,7 @@ from tests.drills.load import LAST_FIFO, PROBE_S_MAX, Run
 from tests.drills.pair import PairPlace
 from tests.drills.place import Place
 from tests.drills.refusals import REFUSED, refused
+from tests.waiting import until
 
 BACKLOG, DEEP = 1_000_000, ("deep", "deep.fifo")
 READ_BYTES_MAX = 20 * BACKLOG
@@ -217,7 +218,7 @@ async def answer_lost(this: Round) -> None:
     this.begin()
     dropped, link.doomed = link.dropped, f"{name} ".encode()
     sending = asyncio.create_task(this.run.send_batch(name))
-    await _wait_until(lambda: link.dropped > dropped, "an answer is lost")
+    await until(lambda: link.dropped > dropped, PROBE_S_MAX, pause_s=0.02)
     this.note_isolation(0.2)  # Its term ends as soon as it sees the connection close.
     await this.demand_service("answer lost")
     this.expect(await sending, "the send is acknowledged in the end")
@@ -315,7 +316,7 @@ async def promoted_behind(this: Round) -> None:
         await asyncio.to_thread(database.standby.kill)
         this.begin()
         sending = asyncio.create_task(run.send_batch(LAST_FIFO))
-        await _wait_until(lambda: sending.done() or refused(run.history, this.began_s), "the send is refused")
+        await until(lambda: sending.done() or refused(run.history, this.began_s), PROBE_S_MAX, pause_s=0.02)
 
     async def cancel_waits() -> None:
         until_s = time.monotonic() + 2 * this.scale.pause_s
@@ -350,10 +351,3 @@ async def _stay_closed(this: Round, meanwhile: Awaitable[None]) -> None:
     await meanwhile
     this.run.history.closed.append(Fault("no commit", since_s, time.monotonic()))
     this.note(REFUSED, refused(this.run.history, since_s))
-
-
-async def _wait_until(is_done: Callable[[], object], what: str) -> None:
-    give_up_s = time.monotonic() + PROBE_S_MAX
-    while not is_done():
-        assert time.monotonic() < give_up_s, f"not true: {what}"
-        await asyncio.sleep(0.02)

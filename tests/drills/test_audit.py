@@ -23,12 +23,13 @@ from cqs.journal.archive import open_archive
 from cqs.store.cassandra.addresses import split_address, write_timestamp
 from tests.cassandra_server import free_ports, to_flags
 from tests.contract.cassandra.home import ask
-from tests.integration.process import ROOT, serving, until
+from tests.integration.process import ROOT, serving
 from tests.integration.test_journal_upload import read_events, read_gauge
 from tests.needs import needs
 from tests.processes import children_of
 from tests.redis_server import RedisProcess
 from tests.s3_server import serve_s3
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(900)]
 
@@ -69,7 +70,7 @@ class Cluster:
 
     def wait_for_progress(self):
         wanted = self.deleted + 20
-        until(lambda: self.deleted >= wanted)
+        wait_until(lambda: self.deleted >= wanted)
 
     @contextmanager
     def under_load(self, queue):
@@ -158,14 +159,14 @@ def cause_trouble(cluster, s3):
         cluster.stop(old)
         cluster.start(new)
     cluster.wait_for_progress()
-    until(lambda: any("/d." in entry.key for entry in open_archive(URL).list_all()))
+    wait_until(lambda: any("/d." in entry.key for entry in open_archive(URL).list_all()))
     cluster.wait_for_progress()
     cluster.kill("d")
     with s3.paused():
         cluster.start("e", "--workers=2")
         cluster.wait_for_progress()
-        until(lambda: read_gauge(cluster.nodes["c"], "lag_seconds") > OUTAGE_S)
-    until(lambda: read_gauge(cluster.nodes["c"], "pending_bytes") == 0)
+        wait_until(lambda: read_gauge(cluster.nodes["c"], "lag_seconds") > OUTAGE_S)
+    wait_until(lambda: read_gauge(cluster.nodes["c"], "pending_bytes") == 0)
     cluster.wait_for_progress()
 
 
@@ -184,9 +185,9 @@ def test_after_restarts_a_kill_and_an_outage_just_the_removed_rows_are_lost(keys
         with cluster.under_load(queue):
             cause_trouble(cluster, s3)
         node = cluster.nodes["c"]
-        until(lambda: cluster.consume(node, queue) or not read_rows(keyspace))
+        wait_until(lambda: cluster.consume(node, queue) or not read_rows(keyspace))
         # Until the killed node is known to be dead, it might have deleted any message.
-        until(lambda: (now := read_figures()) and ("d", True) in list_gaps(now), VERDICT_S_MAX)
+        wait_until(lambda: (now := read_figures()) and ("d", True) in list_gaps(now), VERDICT_S_MAX)
 
         removed = [node.call("SendMessage", QueueUrl=queue, MessageBody="removed")["MessageId"] for _ in range(5)]
         (tmp_path / "removed.json").write_text(json.dumps(removed))
@@ -194,7 +195,7 @@ def test_after_restarts_a_kill_and_an_outage_just_the_removed_rows_are_lost(keys
         for _ in range(3):
             node.call("SendMessage", QueueUrl=queue, MessageBody="waiting")
 
-        until(
+        wait_until(
             lambda: (now := read_figures()) and {one["message_id"] for one in now["lost"]} >= set(removed),
             VERDICT_S_MAX,
         )

@@ -27,6 +27,7 @@ from deploy.cluster.cluster import Cluster, Share
 from tests.cassandra_server import Tuning
 from tests.contract.store.home import Maker
 from tests.needs import needs
+from tests.waiting import until
 
 pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
 
@@ -76,7 +77,7 @@ class Traffic:
     async def drain(self, client: AsyncClient) -> None:
         """Fails unless every acknowledged message is delivered."""
         async with repeating([partial(self.receive, client)] * 3):
-            await wait_until(lambda: self.acknowledged <= self.delivered_s.keys())
+            await until(lambda: self.acknowledged <= self.delivered_s.keys(), DRAIN_S_MAX, PAUSE_S)
 
     def count_delivered(self, start_s: float, end_s: float) -> int:
         """Also prints it, with the longest time without a delivery."""
@@ -95,14 +96,6 @@ async def create_traffic(client: AsyncClient, name: str, size: int) -> Traffic:
     fifo = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
     answer = await client.call("CreateQueue", QueueName=name, Attributes={"VisibilityTimeout": "15", **fifo})
     return Traffic(answer["QueueUrl"], size)
-
-
-async def wait_until(is_reached: Callable[[], bool]) -> None:
-    for _ in range(int(DRAIN_S_MAX / PAUSE_S)):
-        if is_reached():
-            return
-        await asyncio.sleep(PAUSE_S)
-    pytest.fail("It did not happen.")
 
 
 @asynccontextmanager
@@ -182,13 +175,23 @@ async def test_a_cassandra_that_drops_requests_gives_nobody_the_answer_of_anothe
         check_nodes(cluster)
         assert "store_overloaded" in cluster.apis[0].log.read_text(), "Cassandra dropped none of the node's requests"
         (pool,) = store.session._pools().values()
-        await wait_until(lambda: not any(one.in_flight for one in pool.get_connections() if not one.is_closed))
+        await until(
+            lambda: not any(one.in_flight for one in pool.get_connections() if not one.is_closed), DRAIN_S_MAX, PAUSE_S
+        )
         before = [len(one.acknowledged) for one in queues]
         async with repeating(steps):
-            await wait_until(lambda: all(len(one.acknowledged) > n + 10 for one, n in zip(queues, before, strict=True)))
+            await until(
+                lambda: all(len(one.acknowledged) > n + 10 for one, n in zip(queues, before, strict=True)),
+                DRAIN_S_MAX,
+                PAUSE_S,
+            )
         await asyncio.gather(*(one.drain(client) for one in queues))
         (connection,) = pool.get_connections()
-        await wait_until(lambda: sorted(connection.request_ids) == list(range(1, connection.highest_request_id + 1)))
+        await until(
+            lambda: sorted(connection.request_ids) == list(range(1, connection.highest_request_id + 1)),
+            DRAIN_S_MAX,
+            PAUSE_S,
+        )
         assert outcomes.keys() == {"right"}
         check_nodes(cluster)
 
@@ -204,7 +207,7 @@ async def test_a_flood_of_large_messages_is_delivered_and_so_is_a_small_queue_be
         beside = [partial(step, client) for client in clients for step in (small.send, small.receive)]
 
         async with repeating(beside, may_fail=False):
-            await wait_until(lambda: len(small.delivered_s) >= 100)
+            await until(lambda: len(small.delivered_s) >= 100, DRAIN_S_MAX, PAUSE_S)
             start_s = time.monotonic()
             async with repeating(flooding * (FLOOD_CLIENTS // len(flooding))):
                 await asyncio.sleep(1)
@@ -234,7 +237,7 @@ async def test_small_queues_beside_a_flood_of_large_messages_stay_near_their_qui
         async with repeating(
             [alternate(step) for one in neighbours for step in (one.send, one.receive)], may_fail=False
         ):
-            await wait_until(lambda: all(len(one.delivered_s) >= 30 for one in neighbours))
+            await until(lambda: all(len(one.delivered_s) >= 30 for one in neighbours), DRAIN_S_MAX, PAUSE_S)
             await asyncio.sleep(QUIET_S)
             start_s = time.monotonic()
             async with repeating([partial(flood.pass_one, client) for client in clients] * (FLOOD_CLIENTS // 2)):

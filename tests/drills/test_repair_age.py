@@ -21,8 +21,9 @@ from deploy.cluster.ring import Node
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.drills.test_maintenance import WAIT_S, read_commands, wait_until_up
 from tests.integration.doctor_case import doctor
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 SETTINGS = ("authenticator: PasswordAuthenticator", "authorizer: CassandraAuthorizer")
 TUNING = Tuning(is_brief=True, is_started_once=True, has_jmx=True, settings=SETTINGS)
@@ -80,7 +81,7 @@ def test_only_a_complete_repair_resets_the_age(tmp_path: Path) -> None:
         first, second, far = ring.nodes
         options = replace(options_of(ring), hosts=(first.address,), user="cassandra", password="cassandra")
         flags = ["--data-dir", str(tmp_path), *to_flags(options)]
-        until(lambda: apply_schema(options), WAIT_S)
+        wait_until(lambda: apply_schema(options), WAIT_S)
         copies = "{'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 1}"
         administer(ring, f"ALTER KEYSPACE system_auth WITH replication = {copies}")
         first.run_nodetool("repair", "--full", "system_auth")
@@ -123,7 +124,7 @@ def test_only_a_complete_repair_resets_the_age(tmp_path: Path) -> None:
         told = doctor(*flags, **LOGIN)
         assert (told.code, told.about("repair")[0][0]) == (1, "error")
         with serving(*flags, **LOGIN) as server:
-            until(lambda: "\ncqs_gc_grace_seconds 1.0\n" in server.get("/metrics")[1], WAIT_S)
+            wait_until(lambda: "\ncqs_gc_grace_seconds 1.0\n" in server.get("/metrics")[1], WAIT_S)
             before_s, metrics, after_s = time.time(), server.get("/metrics")[1], time.time()
             (age_s,) = re.findall(r"^cqs_repair_age_seconds (.*)", metrics, re.MULTILINE)
             assert before_s - 0.01 <= repaired_s + float(age_s) <= after_s

@@ -25,8 +25,8 @@ from tests.drills.node_reports import count_standbys
 from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
 from tests.drills.result import Result, perform
-from tests.integration.process import until
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, needs("pg_ctlcluster", "/usr/sbin/haproxy")]
 
@@ -56,7 +56,7 @@ class BalancedPair(PairPlace):
 
     async def settle(self) -> None:
         await super().settle()
-        await asyncio.to_thread(until, lambda: count_standbys(self.active))
+        await asyncio.to_thread(wait_until, lambda: count_standbys(self.active))
 
     async def _start(self) -> None:
         await asyncio.to_thread(self.pair.start)
@@ -106,7 +106,7 @@ async def restart(place: BalancedPair, *nodes: ApiNode) -> None:
         await stop(node)
         await asyncio.to_thread(node.launch)
         await asyncio.to_thread(node.wait, path="/accepting")
-        await asyncio.to_thread(until, partial(place.pair.balancer.is_using, node))
+        await asyncio.to_thread(wait_until, partial(place.pair.balancer.is_using, node))
 
 
 async def drain(place: BalancedPair, run: Run) -> None:

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from deploy.cluster.api_node import ROOT
-from tests.hosts.network import Host, Network, wait_until
+from tests.hosts.network import Host, Network
+from tests.waiting import wait_until
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 """The tests' own interpreter may be in a home directory, which the user `cqs` can't read."""
@@ -78,7 +79,7 @@ class Service:
             assert self.process.poll() is None, self.host.end_of_log()
             return self.host.fetch(url, authority=authority.file)[0] == 200
 
-        wait_until(is_answering, explain=self.host.end_of_log)
+        wait_until(is_answering, 120, explain=self.host.end_of_log)
 
     def stop(self) -> None:
         self.process.terminate()

@@ -18,8 +18,7 @@ import signal
 import ssl
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -44,14 +43,6 @@ table ip cuts {
     chain input { type filter hook input priority 0; ip saddr @peers drop; }
 }
 """
-
-
-def wait_until(is_done: Callable[[], object], seconds: float = 120, explain: Callable[[], str] = str) -> None:
-    """Fails with the text of `explain` when the time runs out."""
-    deadline = time.monotonic() + seconds
-    while not is_done():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {explain()}"
-        time.sleep(0.2)
 
 
 class Host:

@@ -11,8 +11,9 @@ from pathlib import Path
 from deploy.cluster.api_node import ROOT, STOP_S
 from deploy.cluster.ring import Ring, Tuning
 from deploy.pair.postgres import Postgres
-from tests.hosts.network import NFT, Host, Network, kill, wait_until
+from tests.hosts.network import NFT, Host, Network, kill
 from tests.needs import needs
+from tests.waiting import wait_until
 
 CQS = sys.executable, "-m", "cqs"
 HAPROXY = "/usr/sbin/haproxy"
@@ -38,7 +39,9 @@ class Server:
         return self.host.fetch(f"http://127.0.0.1:9324{path}")[0]
 
     def wait(self, path: str = "/ready") -> None:
-        wait_until(lambda: self.process.poll() is not None or self.probe(path) == 200, explain=self.host.end_of_log)
+        wait_until(
+            lambda: self.process.poll() is not None or self.probe(path) == 200, 120, explain=self.host.end_of_log
+        )
         assert self.process.poll() is None, self.host.end_of_log()
 
     def start(self, path: str = "/ready") -> None:
@@ -133,7 +136,7 @@ def start_postgres(network: Network, host: Host, primary: Postgres | None = None
 def start_redis(host: Host) -> subprocess.Popen[bytes]:
     """Starts a server on port 6379."""
     process = host.start("redis-server", "--save", "", "--protected-mode", "no", "--maxmemory", "2gb", cwd=host.folder)
-    wait_until(lambda: "PONG" in host.run("redis-cli", "ping", check=False).stdout, explain=host.end_of_log)
+    wait_until(lambda: "PONG" in host.run("redis-cli", "ping", check=False).stdout, 120, explain=host.end_of_log)
     return process
 
 

@@ -21,9 +21,10 @@ from tests.hosts.guide import (
     run_shell,
     start_balancer,
 )
-from tests.hosts.network import kill, wait_until
+from tests.hosts.network import kill
 from tests.hosts.setups import needs_cluster, needs_pair, start_cassandra, start_postgres, start_redis
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, needs("openssl", SYSTEM_PYTHON), pytest.mark.timeout(900)]
 
@@ -50,7 +51,7 @@ class Application:
     def exchange(self, size=0):
         """Sends, and then receives and deletes everything that was sent so far."""
         self.send(size)
-        wait_until(self._consume, explain=lambda: f"undelivered: {self.waiting}"[:1_000])
+        wait_until(self._consume, 120, explain=lambda: f"undelivered: {self.waiting}"[:1_000])
 
     def _consume(self):
         for url, bodies in self.waiting.items():
@@ -122,8 +123,8 @@ class Installation:
         key = create_users(self.hosts[1], "cqs key add admin --config /etc/cqs.toml")
         url = self.settings["node_url"]
         command = self.guide.find_command("cqs drain --endpoint") + " || true"  # A new key takes some seconds.
-        wait_until(lambda: run_shell(self.hosts[1], command, AWS_CA_BUNDLE=str(self.authority.file), **key))
-        wait_until(lambda: self.probe(f"{url}/ready") == 503)
+        wait_until(lambda: run_shell(self.hosts[1], command, AWS_CA_BUNDLE=str(self.authority.file), **key), 120)
+        wait_until(lambda: self.probe(f"{url}/ready") == 503, 120)
 
 
 def check_service(site, key):
@@ -162,7 +163,7 @@ def start_database(network, authority):
     replica = start_postgres(network, hosts[1], primary, **tls)
     primary.ask("ALTER SYSTEM SET synchronous_standby_names = '*'")
     primary.ask("SELECT pg_reload_conf()")
-    wait_until(lambda: primary.ask("SELECT sync_state FROM pg_stat_replication") == "sync")
+    wait_until(lambda: primary.ask("SELECT sync_state FROM pg_stat_replication") == "sync", 120)
     return primary, replica
 
 
@@ -205,7 +206,7 @@ def test_the_guide_of_the_pair(network):
     first.stop()
     run_shell(first.host, re.sub(r"pg_dump .*", "", backup), PGPASSWORD=password)
     site.start_servers(first, second)
-    wait_until(lambda: site.probe(f"{site.url}/ready") == 200)
+    wait_until(lambda: site.probe(f"{site.url}/ready") == 200, 120)
     application.waiting = dumped
     application.exchange()
 

@@ -7,9 +7,10 @@ import pytest
 from botocore.config import Config
 
 from deploy.cluster.api_node import ROOT
-from tests.hosts.network import NFT, kill, wait_until
+from tests.hosts.network import NFT, kill
 from tests.hosts.setups import CQS, HAPROXY, Cluster, Pair, Server, needs_cluster, needs_pair, start_redis
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 OUTAGE_S = 55
@@ -88,21 +89,21 @@ def test_a_pair_starts_with_slow_dns_takes_over_without_any_and_follows_its_data
     pass_message(connect(pair.client, second), "slow")
 
     silence(network)
-    wait_until(lambda: is_any_unresolved(first) and is_any_unresolved(second))
+    wait_until(lambda: is_any_unresolved(first) and is_any_unresolved(second), 120)
     pass_message(connect(pair.client, second), "forwarded")
     first.kill()
     second.wait()
     pass_message(connect(pair.client, pair.balancer), "taken-over")
     refused = first.host.run(*CQS, "serve", env=first.environment | {"RES_OPTIONS": "timeout:1"}, check=False)
     assert "db1:5432: DNS fails" in refused.stderr
-    wait_until(lambda: "name_unresolved" in second.host.log.read_text())
+    wait_until(lambda: "name_unresolved" in second.host.log.read_text(), 120)
 
     silence(network, False)
     move(network, pair.database, "10.0.0.200")
-    wait_until(lambda: second.probe() != 200)
+    wait_until(lambda: second.probe() != 200, 120)
     second.wait()
     pass_message(connect(pair.client, pair.balancer), "moved")
-    wait_until(lambda: not is_any_unresolved(second))
+    wait_until(lambda: not is_any_unresolved(second), 120)
 
 
 @needs_cluster
@@ -114,14 +115,14 @@ def test_a_cluster_starts_with_slow_dns_regains_redis_without_any_and_follows_it
     def restart_redis():
         kill(cluster.redis)
         cluster.redis = start_redis(cluster.cache)
-        wait_until(are_all_connected)
+        wait_until(are_all_connected, 120)
 
     def are_all_connected():
         clients = cluster.cache.run("redis-cli", "client", "list").stdout
         return all(f" addr={one.host.address}:" in clients for one in cluster.servers)
 
     silence(network)
-    wait_until(lambda: all(map(is_any_unresolved, cluster.servers)))
+    wait_until(lambda: all(map(is_any_unresolved, cluster.servers)), 120)
     restart_redis()
     pass_message(connect(cluster.client, cluster.balancer), "silent")
 

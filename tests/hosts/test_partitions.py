@@ -13,8 +13,9 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.compat.server import export
-from tests.hosts.network import Network, wait_until
+from tests.hosts.network import Network
 from tests.hosts.setups import Cluster, Pair, needs_cluster, needs_pair
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 HOLD_S = 8
@@ -60,9 +61,9 @@ def wait_for(expected, look, lasting_s=2):
 def heal_pair(pair):
     """Returns the active server and the standby."""
     pair.network.heal()
-    wait_until(lambda: sorted(map(probe, pair.servers)) == [SERVES, FORWARDS])
+    wait_until(lambda: sorted(map(probe, pair.servers)) == [SERVES, FORWARDS], 120)
     active, standby = sorted(pair.servers, key=probe)
-    wait_until(lambda: read_metric(active, "cqs_standby_servers"))
+    wait_until(lambda: read_metric(active, "cqs_standby_servers"), 120)
     wait_for(SERVED, lambda: call(pair, standby, "CreateQueue", QueueName="jobs"), 3)
     return active, standby
 
@@ -104,7 +105,7 @@ class TestPair:
 
         with ThreadPoolExecutor(2) as threads:
             calls = [threads.submit(call, pair, standby, "ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20)]
-            wait_until(lambda: read_metric(active, "cqs_waiting_receives"))
+            wait_until(lambda: read_metric(active, "cqs_waiting_receives"), 120)
             assert send(pair, standby) == SERVED
             pair.network.cut(active.host, standby.host)
             calls.append(threads.submit(send, pair, standby))
@@ -119,7 +120,7 @@ class TestPair:
 
         pair.network.cut(active.host, standby.host)
 
-        wait_until(lambda: "can't be passed on" in read(active, "/ready"))
+        wait_until(lambda: "can't be passed on" in read(active, "/ready"), 120)
         wait_for([SERVES, FORWARDS], lambda: [probe(active), probe(standby)])
         assert send(pair, standby) == SERVED
 
@@ -147,7 +148,7 @@ class TestPair:
             pair.network.cut(*map(hosts.get, cut.split("-")))
 
         if "standby-database" in cuts:
-            wait_until(lambda: read_metric(servers[1], "cqs_store_out_of_reach"))
+            wait_until(lambda: read_metric(servers[1], "cqs_store_out_of_reach"), 120)
         wait_for(expected, look)
         assert [send(pair, one) for one in servers] == [REFUSED if one == REFUSES else SERVED for one in expected]
 
@@ -200,7 +201,7 @@ class TestCluster:
             assert sent == outcome
             if sent == REFUSED:
                 cluster.client.connect(cluster.url).send_message(QueueUrl=url, MessageBody="x")
-            wait_until(lambda: sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get("Messages"))
+            wait_until(lambda: sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get("Messages"), 120)
         finally:
             cluster.network.heal()
         wait_for((SERVES, "ok", SERVES), look, 0)

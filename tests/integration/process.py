@@ -10,17 +10,18 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
+from tests.waiting import wait_until
+
 ROOT = Path(__file__).parents[2]
 START_S_MAX = 100.0
 STOP_S_MAX = 60.0
-CHANGE_S_MAX = 60.0
 CONSUME_S_MAX = 90.0
 """Longer than messages are hidden whose receive had no response."""
 
@@ -68,14 +69,6 @@ class Served:
         return self.process.returncode, output + errors
 
 
-def until(is_so: Callable[[], bool], within_s: float = CHANGE_S_MAX) -> None:
-    """Waits until the condition holds. Fails if that takes too long."""
-    give_up_s = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < give_up_s
-        time.sleep(0.05)
-
-
 def until_waiting(endpoint: str, count: int = 1, trusted: Path | None = None) -> None:
     """Waits until exactly `count` long polls have found nothing at this server and wait for messages. `trusted`: the
     certificate of a server with TLS."""
@@ -86,7 +79,7 @@ def until_waiting(endpoint: str, count: int = 1, trusted: Path | None = None) ->
         with urlopen(f"{endpoint}/metrics", timeout=60, context=context) as answer:
             return line in answer.read().decode().splitlines()
 
-    until(waits)
+    wait_until(waits)
 
 
 def command(*arguments: str) -> list[str]:

@@ -19,9 +19,9 @@ import pytest
 from spark_jobs.checks.findings import Totals
 from spark_jobs.common.session import SMALL
 from tests.cassandra_server import brief_java
-from tests.integration.process import until
 from tests.needs import needs
 from tests.spark.golden import Golden
+from tests.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(600)]
 ROOT = Path(__file__).parents[2]
@@ -57,7 +57,7 @@ def test_interrupted_run_ends_its_server_and_says_that_nothing_is_proven(tmp_pat
     with told.open("w") as errors:
         run = subprocess.Popen([*command, "--output", str(tmp_path / "audit")], cwd=ROOT, stderr=errors)
     try:
-        until(lambda: "send ok" in told.read_text() or run.poll() is not None, within_s=400)  # Spark starts first.
+        wait_until(lambda: "send ok" in told.read_text() or run.poll() is not None, within_s=400)  # Spark starts first.
         run.send_signal(signal.SIGINT)
         assert run.wait(150) == 128 + signal.SIGINT
     finally:

@@ -15,11 +15,12 @@ import pytest
 from deploy.cluster.ports import free_ports
 from tests import wheel
 from tests.cassandra_server import to_flags
-from tests.integration.process import ROOT, serving, until
+from tests.integration.process import ROOT, serving
 from tests.integration.test_audit import write_journal
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 from tests.spark.replay import mixed
+from tests.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(900)]
 
@@ -48,7 +49,7 @@ class Cluster:
         self._start("master", "master.Master", "--port", str(port))
         for name in ("one", "two"):
             self._start(name, "worker.Worker", "--cores", "1", "--memory", "1g", self.master)
-        until(lambda: (folder / "master.log").read_text().count("Registering worker") == 2, 120)
+        wait_until(lambda: (folder / "master.log").read_text().count("Registering worker") == 2, 120)
 
     def _start(self, name, kind, *words):
         command = ["spark-class", f"org.apache.spark.deploy.{kind}", "--host", "127.0.0.1", "--webui-port", "0", *words]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.cassandra_server import to_flags
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
 
@@ -21,8 +22,8 @@ def test_a_queue_scales_out_under_load_and_back_without_losing_a_message(keyspac
             sent.append(server.call("SendMessage", QueueUrl=url, MessageBody="x"))
             return server.call("DescribeShards", QueueUrl=url)
 
-        until(lambda: send_and_describe()["NeedsServers"])
-        until(lambda: sum(shard["Rate"] > 0 for shard in send_and_describe()["Shards"]) == 2)
-        until(lambda: server.call("DescribeShards", QueueUrl=url)["Decisions"][-1]["Step"] == "scale-in")
+        wait_until(lambda: send_and_describe()["NeedsServers"])
+        wait_until(lambda: sum(shard["Rate"] > 0 for shard in send_and_describe()["Shards"]) == 2)
+        wait_until(lambda: server.call("DescribeShards", QueueUrl=url)["Decisions"][-1]["Step"] == "scale-in")
         found = server.call("DescribeShards", QueueUrl=url)
         assert sum(shard["Ready"] for shard in found["Shards"]) == len(sent)

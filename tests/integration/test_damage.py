@@ -8,7 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.integration.process import serving, until
+from tests.integration.process import serving
+from tests.waiting import wait_until
 
 
 @pytest.mark.slow
@@ -29,7 +30,7 @@ def test_a_damaged_head_of_a_group_is_a_trouble_and_a_metric_until_the_command_d
             return done.returncode, json.loads(done.stdout)
 
         assert not server.call("ReceiveMessage", QueueUrl="jobs.fifo", MaxNumberOfMessages=10).get("Messages")
-        until(lambda: "1 damaged message is set aside" in server.get("/ready")[1])
+        wait_until(lambda: "1 damaged message is set aside" in server.get("/ready")[1])
         assert 'cqs_messages_damaged{account="000000000000",queue="jobs.fifo"} 1.0' in server.get("/metrics")[1]
         code, (found,) = run()
         assert (code, found["Queue"]) == (1, "jobs.fifo")
@@ -38,4 +39,4 @@ def test_a_damaged_head_of_a_group_is_a_trouble_and_a_metric_until_the_command_d
 
         (message,) = server.call("ReceiveMessage", QueueUrl="jobs.fifo", WaitTimeSeconds=20)["Messages"]
         assert message["MessageId"] == last["MessageId"]
-        until(lambda: "damaged" not in server.get("/ready")[1])
+        wait_until(lambda: "damaged" not in server.get("/ready")[1])

@@ -24,8 +24,9 @@ from deploy.cluster.redis_process import RedisProcess
 from tests.contract.redis.world import admin_of
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor, pretended_redis
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -79,9 +80,11 @@ def test_what_a_running_server_knows_is_passed_on(folder: str, tmp_path: Path) -
         Path(folder, "console/actions.jsonl").mkdir(parents=True)
         users.write_text("[[usr]]")
         server.process.send_signal(signal.SIGHUP)
-        until(lambda: has_found("warning", "users file was not reloaded") and has_found("warning", "the change log"))
+        wait_until(
+            lambda: has_found("warning", "users file was not reloaded") and has_found("warning", "the change log")
+        )
         shutil.rmtree(folder)
-        until(lambda: has_found("error", "is not ready"))
+        wait_until(lambda: has_found("error", "is not ready"))
 
 
 @pytest.mark.parametrize("is_secure", [False, True])

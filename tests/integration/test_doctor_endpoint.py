@@ -13,8 +13,9 @@ from cqs.client import Client, Keys
 from cqs.doctor import endpoint_checks
 from deploy.cluster.ports import free_ports
 from tests.integration.doctor_case import doctor
-from tests.integration.process import ROOT, serving, until
+from tests.integration.process import ROOT, serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 USERS = """
@@ -81,7 +82,7 @@ def run_nginx(folder, lines, server):
 
     with subprocess.Popen(["/usr/sbin/nginx", "-p", folder, "-c", "nginx.conf", "-e", "stderr"]) as nginx:
         try:
-            until(is_listening)
+            wait_until(is_listening)
             yield f"http://127.0.0.1:{port}"
         finally:
             nginx.kill()

@@ -19,11 +19,12 @@ from botocore.exceptions import ClientError
 
 from cqs.api.forwarding.handshake import PREFACE
 from deploy.pair.postgres import ReplicatedPostgres
-from tests.integration.process import serving, until, until_waiting
+from tests.integration.process import serving, until_waiting
 from tests.integration.test_pair import postgres, run, settings, start, until_active  # noqa: F401 (fixtures)
 from tests.needs import needs
 from tests.processes import is_stopped
 from tests.tls import certificate
+from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
@@ -39,7 +40,7 @@ def read_metric(server, name):
 
 def start_both(start, *flags):
     first, second = start("first", *flags), start("second", *flags)
-    until(lambda: read_metric(first, "cqs_standby_servers"))
+    wait_until(lambda: read_metric(first, "cqs_standby_servers"))
     return first, second
 
 
@@ -86,7 +87,7 @@ def test_calls_pages_and_hang_ups_go_through_the_standby_and_one_connection_outl
         post(kept, "ListQueues")
         assert read(kept)[0] == 200
         for former, name in ((first, "second"), (second, "first")):
-            until(lambda former=former: read_metric(former, "cqs_standby_servers"))
+            wait_until(lambda former=former: read_metric(former, "cqs_standby_servers"))
             assert run({}, "drain", "--endpoint", former.endpoint) == (
                 0,
                 f"{former.endpoint} has handed over; {name} is active\n",
@@ -189,7 +190,7 @@ def test_calls_are_held_through_a_takeover_and_one_in_doubt_is_not_repeated(star
         assert read(kept)[0] == 200
     first.process.send_signal(number)
     if number == signal.SIGSTOP:  # It goes to an open connection, and nobody knows what has become of it.
-        until(lambda: is_stopped(first.process.pid))
+        wait_until(lambda: is_stopped(first.process.pid))
         assert not refuse(second, "SendMessage", QueueUrl=url, MessageBody="in doubt")
     elif number == signal.SIGKILL:
         first.process.wait()
@@ -210,7 +211,7 @@ def test_a_server_that_stops_says_so_passes_calls_on_and_has_its_long_polls_answ
     with closing(connect(first)) as kept:
         kept.connect()
         first.process.terminate()
-        until(lambda: first.get("/accepting")[0] == 503)
+        wait_until(lambda: first.get("/accepting")[0] == 503)
         post(kept, "ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20)
         until_waiting(second.endpoint)
 
@@ -224,20 +225,20 @@ def test_holding_is_limited_in_time_count_and_bytes_and_a_client_that_has_left_s
     url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]
     with psycopg.connect(settings["CQS_POSTGRES"]) as blocker, ThreadPoolExecutor(4) as threads:
         blocker.execute("LOCK cqs.servers")
-        until(lambda: first.get("/ready")[0] == 503)
+        wait_until(lambda: first.get("/ready")[0] == 503)
         assert first.get("/accepting")[0] == 200
 
         for count, body in ((4, "small"), (3, "x" * 1_000_000)):
             held = [threads.submit(refuse, first, "SendMessage", QueueUrl=url, MessageBody=body) for _ in range(count)]
-            until(lambda count=count: read_metric(first, "cqs_calls_held") == count)
+            wait_until(lambda count=count: read_metric(first, "cqs_calls_held") == count)
             assert refuse(first, "SendMessage", QueueUrl=url, MessageBody=body)
             assert not any(one.done() for one in held)
             assert all(one.result() for one in held)
         assert first.get("/accepting")[0] == 503
         with closing(connect(first)) as leaving:
             post(leaving, "SendMessage", QueueUrl=url, MessageBody="abandoned")
-            until(lambda: read_metric(first, "cqs_calls_held") == 1)
-        until(lambda: read_metric(first, "cqs_calls_held") == 0)
+            wait_until(lambda: read_metric(first, "cqs_calls_held") == 1)
+        wait_until(lambda: read_metric(first, "cqs_calls_held") == 0)
 
     until_active(first)
     assert first.call("ReceiveMessage", QueueUrl=url) == {}
@@ -287,7 +288,7 @@ def test_a_standby_that_cannot_reach_the_active_server_refuses_and_both_say_why(
         assert (status, "can't be passed on to server first: it has no TLS" in told["message"]) == (503, True)
         client.request("GET", "/accepting")
         assert read(client)[0] == 503
-    until(lambda: "it has no TLS" in first.get("/ready")[1])
+    wait_until(lambda: "it has no TLS" in first.get("/ready")[1])
 
 
 @extended
@@ -300,7 +301,7 @@ def test_calls_wait_for_a_failover_of_the_database(tmp_path):
             database.primary.kill()
             calls = [threads.submit(one.call, "SendMessage", QueueUrl=url, MessageBody="a") for one in (first, second)]
             calls += [threads.submit(one.call, "CreateQueue", QueueName="more") for one in (first, second)]
-            until(lambda: read_metric(first, "cqs_calls_held") + read_metric(second, "cqs_calls_held") == 4)
+            wait_until(lambda: read_metric(first, "cqs_calls_held") + read_metric(second, "cqs_calls_held") == 4)
             database.promote()
             database.attach_standby()
 

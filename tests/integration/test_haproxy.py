@@ -14,12 +14,13 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from deploy.pair.pair import Pair
-from tests.integration.process import ROOT, serving, until, until_waiting
+from tests.integration.process import ROOT, serving, until_waiting
 from tests.integration.test_forwarding import post, read
 from tests.integration.test_make_pair import call
 from tests.needs import needs
 from tests.processes import is_stopped
 from tests.tls import certificate
+from tests.waiting import wait_until
 
 pytestmark = [needs("/usr/sbin/haproxy"), pytest.mark.slow]
 extended = pytest.mark.extended
@@ -52,7 +53,7 @@ def balancing(name, server, folder, is_secure=False, second=None, **variables):
     command = ["/usr/sbin/haproxy", "-db", "-f", folder / "haproxy.cfg"]
     with subprocess.Popen(command, env=os.environ | variables) as haproxy:
         try:
-            until(is_listening)
+            wait_until(is_listening)
             yield connect
         finally:
             haproxy.kill()
@@ -74,7 +75,7 @@ def test_an_abandoned_long_poll_ends_and_takes_no_message(name, is_secure, tmp_p
             post(leaving, "ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20, VisibilityTimeout=600)
             until_waiting(server.endpoint)
         # Not until_waiting, which would outlast the poll.
-        until(lambda: "cqs_waiting_receives 0.0" in server.get("/metrics")[1], within_s=15)
+        wait_until(lambda: "cqs_waiting_receives 0.0" in server.get("/metrics")[1], within_s=15)
         server.call("SendMessage", QueueUrl=url, MessageBody="a")
 
         (message,) = server.call("ReceiveMessage", QueueUrl=url, AttributeNames=["All"])["Messages"]
@@ -161,9 +162,9 @@ def test_sends_to_a_fifo_queue_prefer_one_node_while_it_serves_and_others_are_sp
             return count(name, [server]) != before
 
         first.call("DrainNode")
-        until(lambda: is_sent_through(second))
+        wait_until(lambda: is_sent_through(second))
         first.call("DrainNode", Draining=False)
-        until(lambda: is_sent_through(first))
+        wait_until(lambda: is_sent_through(first))
 
         (before,) = count(name, [second])
         first.stop(signal.SIGKILL)
@@ -204,7 +205,7 @@ def test_a_hung_server_costs_one_attempt_which_is_not_repeated(pair):
     url = call(front, "CreateQueue", QueueName="jobs")["QueueUrl"]
 
     first.pause()
-    until(lambda: is_stopped(first.pid))
+    wait_until(lambda: is_stopped(first.pid))
     with pytest.raises(OSError, match=r"502|closed|reset") as cut:
         call(front, "SendMessage", QueueUrl=url, MessageBody="in doubt")
     with suppress(AttributeError):
@@ -225,7 +226,7 @@ def test_a_call_is_not_cut_on_a_server_that_ceases_to_be_ready(pair):
         until_waiting(first.endpoint)
 
         pair.database.primary.stop()
-        until(lambda: "active/a is DOWN" in pair.balancer.end_of_log())
+        wait_until(lambda: "active/a is DOWN" in pair.balancer.end_of_log())
         pair.database.primary.start()
 
         assert read(polling) == (200, {})

@@ -16,6 +16,7 @@ from cqs.journal.files import find_files
 from spark_jobs.replay.lossy_client import Content, LossyClient
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal.bench import lines_of
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -87,11 +88,9 @@ def test_the_journal_shows_that_rows_have_vanished_from_the_store(tmp_path: Path
 
 def wait_for_oldest(folder: Path, is_wanted) -> None:
     """Returns when a finished file has such a record."""
-    until_s = time.monotonic() + _WRITTEN_S_MAX
-    while True:
+
+    def list_oldest():
         lines = [line for file in find_files(folder) if file.is_finished for line in lines_of(file.path)]
-        found = [line.oldest_ms for line in lines if (line.event, line.queue) == (EventName.ALIVE, "orders")]
-        if any(map(is_wanted, found)):
-            return
-        assert time.monotonic() < until_s, found
-        time.sleep(0.1)
+        return [line.oldest_ms for line in lines if (line.event, line.queue) == (EventName.ALIVE, "orders")]
+
+    wait_until(lambda: any(map(is_wanted, list_oldest())), _WRITTEN_S_MAX, list_oldest, pause_s=0.1)

@@ -8,7 +8,7 @@ import resource
 import shutil
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -25,6 +25,7 @@ from tests.integration.test_journal_process import play
 from tests.processes import children_of, command_of, runs
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal.bench import QUEUE, lines_of
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -50,12 +51,6 @@ def pid_of(journal: Journal) -> int:
     pid = journal.recorder.pid
     assert pid is not None
     return pid
-
-
-async def until(is_true: Callable[[], bool]) -> None:
-    async with asyncio.timeout(_WITHIN_S):
-        while not is_true():  # noqa: ASYNC110 nobody is told
-            await asyncio.sleep(0.01)
 
 
 def delete(journal: Journal, count: int) -> None:
@@ -120,13 +115,13 @@ async def test_a_signal_to_the_group_does_not_end_a_recorder_that_is_about_to_be
 async def test_what_a_killed_recorder_had_is_counted_and_the_next_one_says_so(journal: Journal, tmp_path: Path) -> None:
     killed = pid_of(journal)
     delete(journal, LINES_MAX)
-    await until(lambda: journal.recorder.unreported == 0)
+    await until(lambda: journal.recorder.unreported == 0, _WITHIN_S)
     os.kill(killed, signal.SIGSTOP)
     delete(journal, LINES_MAX)
     assert journal.recorder.unreported == LINES_MAX
 
     os.kill(killed, signal.SIGKILL)
-    await until(lambda: journal.recorder.pid not in (None, killed))
+    await until(lambda: journal.recorder.pid not in (None, killed), _WITHIN_S)
     delete(journal, 3)
     await journal.close()
 
@@ -148,7 +143,7 @@ async def test_messages_are_let_go_while_the_recorder_takes_nothing(journal: Jou
     journal.sent(QUEUE, [message])
 
     try:
-        await until(lambda: sys.getrefcount(message) == references)
+        await until(lambda: sys.getrefcount(message) == references, _WITHIN_S)
     finally:
         os.kill(pid_of(journal), signal.SIGKILL)
 
@@ -158,7 +153,7 @@ async def test_full_disk_loses_what_came_meanwhile_and_says_how_much(journal: Jo
     _, hard = resource.prlimit(recorder, resource.RLIMIT_FSIZE)
     resource.prlimit(recorder, resource.RLIMIT_FSIZE, (1, hard))
     delete(journal, LINES_MAX)
-    await until(lambda: journal.dropped == LINES_MAX)
+    await until(lambda: journal.dropped == LINES_MAX, _WITHIN_S)
     resource.prlimit(recorder, resource.RLIMIT_FSIZE, (hard, hard))
 
     await journal.close()
@@ -210,7 +205,7 @@ async def test_server_answers_on_when_its_recorder_is_killed(tmp_path: Path) -> 
     play(server, 2)
     os.kill(killed, signal.SIGKILL)
     play(server, 3)
-    await until(lambda: bool(recorders_of(server)) and recorders_of(server) != [killed])
+    await until(lambda: bool(recorders_of(server)) and recorders_of(server) != [killed], _WITHIN_S)
     play(server, 4)
     assert server.stop() == 0
 
@@ -229,7 +224,7 @@ async def test_killed_server_leaves_no_recorder_behind(tmp_path: Path) -> None:
 
     server.kill()
 
-    await until(lambda: not runs(recorder))
+    await until(lambda: not runs(recorder), _WITHIN_S)
     assert events_of(lines_in(tmp_path / "data" / "journal")[0])[0] == "opened"
 
 
@@ -240,9 +235,9 @@ async def test_a_journal_that_can_not_be_written_says_so_until_it_can(tmp_path: 
     os.mkfifo(tmp_path)
     os.kill(pid_of(journal), signal.SIGCONT)
     delete(journal, 1)
-    await until(lambda: "File exists" in journal.trouble)
+    await until(lambda: "File exists" in journal.trouble, _WITHIN_S)
     assert journal.trouble.startswith(f"The event journal can't be written to {tmp_path}: ")
 
     os.unlink(tmp_path)
 
-    await until(lambda: journal.trouble == "")
+    await until(lambda: journal.trouble == "", _WITHIN_S)

@@ -8,11 +8,12 @@ import pytest
 from cqs.journal.files import find_files
 from cqs.runs import decode_runs, keep_latest
 from tests.cassandra_server import to_flags
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401
 from tests.integration.test_workers import workers_of
 from tests.needs import needs
 from tests.unit.journal.bench import lines_of
+from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended
@@ -60,10 +61,10 @@ def test_a_paused_worker_is_ended_until_it_returns(keyspace, tmp_path):
         worker = min(workers_of(server))
         os.kill(worker, signal.SIGSTOP)
         try:
-            until(lambda: list_ended() == [False, True], WRITTEN_S_MAX)
+            wait_until(lambda: list_ended() == [False, True], WRITTEN_S_MAX)
         finally:
             os.kill(worker, signal.SIGCONT)
-        until(lambda: list_ended() == [False, False], WRITTEN_S_MAX)
+        wait_until(lambda: list_ended() == [False, False], WRITTEN_S_MAX)
         assert server.stop()[0] == 0
 
     assert [run.is_stopped for run in read_runs(folder).values()] == [True, True]

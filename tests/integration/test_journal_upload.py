@@ -11,12 +11,13 @@ import pytest
 from cqs.journal.archive import open_archive
 from cqs.journal.files import find_files
 from cqs.journal.reader import decode_events
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.test_pair import KEY, run, until_active
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
 from tests.processes import children_of
 from tests.s3_server import serve_s3
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -64,12 +65,12 @@ def test_everything_is_uploaded_before_a_stop_ends(settings, archive):
 @pytest.mark.extended
 def test_an_outage_is_reported_and_what_it_drops_leaves_a_gap(settings, archive, tmp_path):
     with serving("--journal-file-max=10kB", "--journal-max=10kB", "--journal-file-age=1s", **settings) as server:
-        until(lambda: send(server, 50) or find_files(tmp_path / "data/journal")[0].file > 1)
-        until(lambda: "can't be uploaded" in server.get("/ready")[1])
+        wait_until(lambda: send(server, 50) or find_files(tmp_path / "data/journal")[0].file > 1)
+        wait_until(lambda: "can't be uploaded" in server.get("/ready")[1])
         assert server.get("/ready")[0] == 200
         assert min(read_gauge(server, "lag_seconds"), read_gauge(server, "pending_bytes")) > 0
         archive.mkdir()
-        until(lambda: "can't be uploaded" not in server.get("/ready")[1] and not read_gauge(server, "lag_seconds"))
+        wait_until(lambda: "can't be uploaded" not in server.get("/ready")[1] and not read_gauge(server, "lag_seconds"))
         log = server.stop()[1]
 
     assert (log.count("journal_upload_failed"), log.count("journal_upload_resumed")) == (1, 1)
@@ -84,9 +85,9 @@ def test_a_killed_uploader_is_replaced_and_a_killed_server_s_file_arrives(settin
         assert os.sched_getscheduler(find_child(server, "recording")) == os.SCHED_BATCH
         before = set(children_of(server.process.pid))
         os.kill(find_child(server, "uploading"), signal.SIGKILL)
-        until(lambda: set(children_of(server.process.pid)) - before)
+        wait_until(lambda: set(children_of(server.process.pid)) - before)
         send(server)
-        until(lambda: b'"sent"' in find_files(tmp_path / "data/journal")[0].path.read_bytes())
+        wait_until(lambda: b'"sent"' in find_files(tmp_path / "data/journal")[0].path.read_bytes())
         server.stop(signal.SIGKILL)
 
     assert (len(read_events(archive, "sent")), read_events(archive, "closed")) == (1, [])
@@ -125,9 +126,9 @@ def test_a_pair_hands_over_during_an_outage_and_the_standby_uploads_its_term(set
             serving("--node-name=b", f"--data-dir={tmp_path}/b", **settings) as second,
         ):
             send(first, 2)
-            until(lambda: "Server b: The event journal can't be uploaded" in first.get("/ready")[1])
+            wait_until(lambda: "Server b: The event journal can't be uploaded" in first.get("/ready")[1])
             assert run({}, "drain", "--endpoint", first.endpoint)[0] == 0
             until_active(second)
             assert read_gauge(first, "pending_bytes") > 0
             archive.mkdir()
-            until(lambda: len(read_events(archive, "sent")) == 2)
+            wait_until(lambda: len(read_events(archive, "sent")) == 2)

@@ -13,9 +13,9 @@ import pytest
 
 from deploy.cluster.api_node import ROOT
 from deploy.pair.postgres import ReplicatedPostgres
-from tests.integration.process import until
 from tests.needs import needs
 from tests.processes import descendants_of, runs
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster", "/usr/sbin/haproxy"), pytest.mark.slow]
 
@@ -43,7 +43,7 @@ def test_haproxy_follows_a_takeover_and_a_signal_ends_everything():
                     found.extend(call(front, "ReceiveMessage", QueueUrl=url).get("Messages", []))
                 return found
 
-            until(lambda: not runs(int(lines[1][3])) and receive())
+            wait_until(lambda: not runs(int(lines[1][3])) and receive())
         finally:
             pair.terminate()
     assert (url.startswith(front), found[0]["Body"], pair.returncode) == (True, "kept", 0)

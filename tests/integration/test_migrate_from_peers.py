@@ -6,7 +6,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from contextlib import closing
 
 import boto3
@@ -17,6 +16,7 @@ from cqs.client import Client
 from cqs.testing import Server
 from cqs.transfer.copying import peek_pages
 from cqs.transfer.migration import THREADS
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 ATTRIBUTES = {
@@ -27,13 +27,6 @@ COUNT = 150
 GROUPS = {"elasticmq": 3, "moto": 10}
 """With ten groups, a batch has one message of each. If it has several, moto 5.2 delivers the last of them first after
 their visibility timeout, whoever the consumer is."""
-
-
-def wait_until(condition):
-    deadline_s = time.monotonic() + 100
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.02)
 
 
 @pytest.fixture(params=["moto", pytest.param("elasticmq", marks=pytest.mark.needs("java", "mvn"))])
@@ -48,7 +41,7 @@ def source(request, tmp_path):
     command = PEERS[request.param].command(port, tmp_path)
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as peer:
         try:
-            wait_until(is_listening)
+            wait_until(is_listening, 100, pause_s=0.02)
             yield f"http://127.0.0.1:{port}"
         finally:
             peer.kill()
@@ -122,7 +115,7 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_p
         following = [*command, "--profile", "old", "--follow", "--visibility-timeout", "5"]
         with subprocess.Popen(following, env=env) as first:
             try:
-                wait_until(lambda: peek("steps.fifo") or first.poll() is not None)
+                wait_until(lambda: peek("steps.fifo") or first.poll() is not None, 100, pause_s=0.02)
             finally:
                 first.kill()
         assert first.returncode == -signal.SIGKILL

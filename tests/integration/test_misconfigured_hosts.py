@@ -13,9 +13,10 @@ from cqs.store.cassandra import CassandraStore, schema
 from cqs.store.cassandra import statements as cql
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.drills.node_faults import FAKETIME
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import absent, needs
 from tests.redis_server import RedisProcess
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
 BRIEF = Tuning(is_brief=True, is_started_once=True)
@@ -75,13 +76,13 @@ def test_a_fill_that_a_guardrail_refuses_is_reported_until_the_guardrail_is_lift
             ring.nodes[0].run_nodetool(*guardrail, "5", "5")
             with redis.Redis.from_url(cache.url) as client:
                 client.flushall()
-            until(lambda: "keeps failing (fill)" in read_troubles(server))
+            wait_until(lambda: "keeps failing (fill)" in read_troubles(server))
             refusal = "127.0.0.1: it refuses SELECT on the table messages: Guardrail partition_keys_in_select violated"
             assert refusal in read_troubles(server)
-            until(lambda: 'cqs_trouble{reason="Background work keeps failing (fill)' in server.get("/metrics")[1])
+            wait_until(lambda: 'cqs_trouble{reason="Background work keeps failing (fill)' in server.get("/metrics")[1])
 
             ring.nodes[0].run_nodetool(*guardrail, "20", "20")
-            until(lambda: not read_troubles(server))
+            wait_until(lambda: not read_troubles(server))
             server.consume(url, 1)
 
 
@@ -109,13 +110,13 @@ def test_a_host_with_a_wrong_clock_or_a_stricter_guardrail_is_named_and_costs_no
         asyncio.run(schema.apply(options, {"dc1": 3}))
         offset.write_text("+10")
         with serving(*to_flags(options), "--redis", cache.url, "--data-dir", str(tmp_path / "data")) as server:
-            until(lambda: f"Cassandra at {odd.address}: its clock is" in read_troubles(server))
+            wait_until(lambda: f"Cassandra at {odd.address}: its clock is" in read_troubles(server))
             pass_messages(server, "clock")
             offset.write_text("+0")
-            until(lambda: "clock" not in read_troubles(server))
+            wait_until(lambda: "clock" not in read_troubles(server))
 
             pass_messages(server, "strict")
-            until(lambda: read_troubles(server))
+            wait_until(lambda: read_troubles(server))
             (trouble,) = read_troubles(server).splitlines()
             assert trouble.startswith("Cassandra at 127.0.0.2: it refuses") and "write_consistency_levels" in trouble
             assert "This node's clock" not in server.stop()[1]

@@ -19,8 +19,9 @@ from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
-from tests.integration.process import Served, refused, serving, until
+from tests.integration.process import Served, refused, serving
 from tests.integration.signed import KEYS, LANES, client, disable_by_another_means, headers_of, said, signed_server
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -163,7 +164,7 @@ def test_disabled_key_dies_while_the_server_runs(tmp_path: Path, lane: str) -> N
         assert said(sqs.list_queues) == (200, "")
 
         disable_by_another_means(tmp_path, KEYS["alice"][0])
-        until(lambda: said(sqs.list_queues) == (403, "InvalidClientTokenId"))
+        wait_until(lambda: said(sqs.list_queues) == (403, "InvalidClientTokenId"))
 
         assert said(client(server, "probe", lane).list_queues) == (200, "")
 

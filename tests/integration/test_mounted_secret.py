@@ -13,12 +13,13 @@ from cqs.runtime.mounted_files import MountedFiles
 from cqs.runtime.tls import Certificate
 from tests.cassandra_server import to_flags
 from tests.integration.certificates import make_certificate, tls_flags
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.test_identities import USERS, accepts, read_until
 from tests.integration.test_pair import KEY
 from tests.integration.test_workers import shown, workers_of
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
+from tests.waiting import wait_until
 
 RENEWED = USERS.replace("first secret", "second secret")
 
@@ -88,9 +89,9 @@ def test_users_are_renewed_and_a_bad_file_removes_none(secret):
             renew(secret, users)
             assert reason in read_until(server, "users_file_not_reloaded")["reason"]
             assert accepts(server, "first secret")
-        until(lambda: "was not reloaded" in server.get("/ready")[1])
+        wait_until(lambda: "was not reloaded" in server.get("/ready")[1])
         renew(secret, RENEWED)
-        until(lambda: accepts(server, "second secret") and "was not reloaded" not in server.get("/ready")[1])
+        wait_until(lambda: accepts(server, "second secret") and "was not reloaded" not in server.get("/ready")[1])
         assert not accepts(server, "first secret")
 
 
@@ -104,12 +105,12 @@ def test_both_servers_of_a_pair_follow_and_go_on_forwarding(secret, tmp_path, mo
         settings = {"CQS_POSTGRES": url, "CQS_DATA_DIR": str(tmp_path), "CQS_MASTER_KEY": KEY}
         with serving("--node-name=a", *flags, **settings) as a, serving("--node-name=b", *flags, **settings) as b:
             serial = renew(secret, RENEWED)
-            until(lambda: read_serial(a) == read_serial(b) == serial)
-            until(lambda: accepts(b, "second secret"))
+            wait_until(lambda: read_serial(a) == read_serial(b) == serial)
+            wait_until(lambda: accepts(b, "second secret"))
             assert a.stop()[0] == 0
-            until(lambda: b.get("/ready")[0] == 200)
+            wait_until(lambda: b.get("/ready")[0] == 200)
             serial = renew(secret, USERS)
-            until(lambda: read_serial(b) == serial and accepts(b, "first secret"))
+            wait_until(lambda: read_serial(b) == serial and accepts(b, "first secret"))
 
 
 @pytest.mark.extended

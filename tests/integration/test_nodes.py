@@ -21,8 +21,8 @@ from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
 from tests.cassandra_server import free_ports, to_flags
-from tests.integration.process import until
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.timeout(480)]
 PART, PART_S_MAX, DRAIN_S = 150, 90.0, 120.0
@@ -125,7 +125,7 @@ class Load:
     def go_on(self) -> None:
         """Waits until PART more messages are acknowledged. Fails after PART_S_MAX."""
         count = len(self.acknowledged) + PART
-        until(lambda: len(self.acknowledged) >= count, within_s=PART_S_MAX)
+        wait_until(lambda: len(self.acknowledged) >= count, within_s=PART_S_MAX)
 
     def finish(self) -> None:
         """Stops sending, and stops receiving once all acknowledged messages are deleted or DRAIN_S have passed."""
@@ -166,7 +166,7 @@ def test_a_queue_made_through_one_node_works_through_the_other_at_once(cluster: 
 
 
 def test_one_node_leads(cluster: Cluster) -> None:
-    until(lambda: sorted(map(_leads, cluster.apis)) == [False, True])
+    wait_until(lambda: sorted(map(_leads, cluster.apis)) == [False, True])
 
 
 def _leads(node: ApiNode) -> bool:

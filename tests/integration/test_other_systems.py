@@ -15,9 +15,10 @@ from cqs.errors import CannotStart
 from cqs.store.sqlite import disk_reserve
 from cqs.testing import Server
 from tests.cassandra_server import to_flags
-from tests.integration.process import ROOT, serving, until
+from tests.integration.process import ROOT, serving
 from tests.needs import needs
 from tests.processes import children_of, descendants_of, name_of, runs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -55,14 +56,14 @@ def test_workers_are_replaced_and_all_ends_with_their_parent(keyspace, tmp_path,
 
         before = list_workers()
         os.kill(min(before), signal.SIGKILL)
-        until(lambda: len(list_workers() - before) == 1)
+        wait_until(lambda: len(list_workers() - before) == 1)
         send_and_consume(server, number.name)
         family = descendants_of(server.process.pid)
         assert "sh" in map(name_of, family), "Redis has no watchdog"
 
         server.process.send_signal(number)
         assert server.process.wait(60) == code
-        until(lambda: not any(map(runs, family)))
+        wait_until(lambda: not any(map(runs, family)))
 
 
 @pytest.mark.extended

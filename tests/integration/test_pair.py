@@ -14,9 +14,10 @@ from urllib.error import HTTPError
 import psycopg
 import pytest
 
-from tests.integration.process import refused, serving, until
+from tests.integration.process import refused, serving
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
@@ -41,7 +42,7 @@ def start(settings):
 
 
 def until_active(server):
-    until(lambda: server.get("/ready")[0] == 200)
+    wait_until(lambda: server.get("/ready")[0] == 200)
 
 
 def run(settings, *words):
@@ -70,20 +71,20 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     assert second.get("/health")[0] == 200
     assert "The active server is first." in second.get("/ADMIN/nodes")[1]
     assert "cqs_active 0.0" in second.get("/metrics")[1]
-    until(lambda: {"cqs_active 1.0", "cqs_standby_servers 1.0"} <= set(first.get("/metrics")[1].splitlines()))
+    wait_until(lambda: {"cqs_active 1.0", "cqs_standby_servers 1.0"} <= set(first.get("/metrics")[1].splitlines()))
     assert "second" in first.get("/ADMIN/nodes")[1]
     (Path(settings["CQS_DATA_DIR"]) / "messages.db").touch()
     code, told = run(settings, "doctor", "--port", second.endpoint.rpartition(":")[2])
     assert (code, "listens on it, and stands by" in told, "an embedded server's" in told) == (0, True, True)
     assert "pair: first is active; standing by: second" in told
     assert "The servers differ in declared queues or topics" in told
-    until(lambda: "The servers differ" in first.get("/ready")[1])
+    wait_until(lambda: "The servers differ" in first.get("/ready")[1])
     assert "fsync is off" in told
     assert "replication is asynchronous" in told
     assert second.get("/accepting")[0] == 503
     assert "cqs_synchronous_replica 0.0" in first.get("/metrics")[1]
     assert "cqs_database_capacity_bytes 1e+" in first.get("/metrics")[1]
-    until(lambda: re.search(r"(?m)^cqs_database_size_bytes [1-9]", first.get("/metrics")[1]))
+    wait_until(lambda: re.search(r"(?m)^cqs_database_size_bytes [1-9]", first.get("/metrics")[1]))
     assert "no synchronous replica" in first.get("/ADMIN")[1]
 
     assert run({}, "drain", "--endpoint", first.endpoint) == (
@@ -100,7 +101,7 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     assert [one["Body"] for one in waiting] == ["b"]
     second.call("DeleteMessage", QueueUrl=url, ReceiptHandle=held["ReceiptHandle"])
     assert second.call("GetQueueUrl", QueueName="declared")
-    until(lambda: "cqs_standby_servers 0.0" in second.get("/metrics")[1])
+    wait_until(lambda: "cqs_standby_servers 0.0" in second.get("/metrics")[1])
     assert "No server stands by" in second.get("/ADMIN")[1]
     assert "No standby could take over" in run({}, "drain", "--endpoint", second.endpoint)[1]
 
@@ -110,7 +111,7 @@ def test_a_schema_that_was_dropped_is_not_served_empty_until_the_operator_says_s
     own = settings | {"CQS_DATA_DIR": str(tmp_path / "second")}
     first = start("first")
     with serving("--node-name", "second", **own) as second:
-        until(lambda: any((tmp_path / "second").glob("served-*")))
+        wait_until(lambda: any((tmp_path / "second").glob("served-*")))
         first.stop()
         with psycopg.connect(settings["CQS_POSTGRES"], autocommit=True) as connection:
             connection.execute("DROP SCHEMA cqs CASCADE")
@@ -120,7 +121,7 @@ def test_a_schema_that_was_dropped_is_not_served_empty_until_the_operator_says_s
             assert code == 1 and "schema cqs is missing" in told and f"delete {mark}" in told
         mark.unlink()
         until_active(start("first"))
-        until(lambda: "was created anew" in second.get("/ready")[1])
+        wait_until(lambda: "was created anew" in second.get("/ready")[1])
 
     assert "was created anew" in refused("--port", "0", **own)[1]
 
@@ -148,7 +149,7 @@ def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left
 
     found = first.call("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=10, VisibilityTimeout=0)["Messages"]
     assert [one["Body"] for one in found] == ["sent meanwhile"]
-    until(lambda: "The active server is second" in first.get("/ready")[1])
+    wait_until(lambda: "The active server is second" in first.get("/ready")[1])
     second.stop()
     until_active(first)
     found = first.call("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=20)["Messages"]

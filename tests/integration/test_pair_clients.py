@@ -12,9 +12,10 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from cqs.consumer import App
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.test_pair import postgres, run, settings, start  # noqa: F401 (fixtures)
 from tests.needs import needs
+from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
@@ -75,7 +76,7 @@ def test_every_job_runs_through_a_handover_and_a_kill(start, settings, tmp_path)
 
     with working(tmp_path, endpoint) as worker:
         produce(range(20))
-        until(lambda: read_runs(tmp_path))
+        wait_until(lambda: read_runs(tmp_path))
         first.process.terminate()
         produce(range(20, 60))
         first.process.wait(60)
@@ -83,7 +84,7 @@ def test_every_job_runs_through_a_handover_and_a_kill(start, settings, tmp_path)
         with serving("--node-name", "first", port=urlsplit(first.endpoint).port, **settings):
             second.stop(signal.SIGKILL)
             produce(range(80, 100))
-            until(lambda: sent <= set(read_runs(tmp_path)))
+            wait_until(lambda: sent <= set(read_runs(tmp_path)))
             assert "jobs-dead" in run({}, "ls", "--endpoint", endpoint)[1]
             worker.terminate()
             assert worker.wait(60) == 0
@@ -102,17 +103,17 @@ def test_a_running_job_keeps_its_lease_when_the_active_server_hangs(start, setti
     note.enqueue_sync(-1)
 
     with working(tmp_path, endpoint), Client(endpoint) as client:
-        until(lambda: read_runs(tmp_path))
+        wait_until(lambda: read_runs(tmp_path))
         url = client.queue_url("jobs")
         with psycopg.connect(settings["CQS_POSTGRES"], autocommit=True) as database:
-            until(lambda: database.execute("SELECT 1 FROM cqs.messages WHERE receive_count > 0").fetchall())
+            wait_until(lambda: database.execute("SELECT 1 FROM cqs.messages WHERE receive_count > 0").fetchall())
         first.process.send_signal(signal.SIGSTOP)
         assert run({}, "create", "other", "--endpoint", endpoint)[0] == 0
         note.enqueue_sync(1)
-        until(lambda: len(read_runs(tmp_path)) == 2)
+        wait_until(lambda: len(read_runs(tmp_path)) == 2)
         assert client.receive_message(url, wait_time_seconds=20) == []
         (tmp_path / "released").touch()
-        until(lambda: client.get_queue_attributes(url)["ApproximateNumberOfMessagesNotVisible"] == "0")
+        wait_until(lambda: client.get_queue_attributes(url)["ApproximateNumberOfMessagesNotVisible"] == "0")
 
     assert [number for number, _ in read_runs(tmp_path)] == ["-1", "1"]
     assert "lease_lost" not in (tmp_path / "log").read_text()

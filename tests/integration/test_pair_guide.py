@@ -19,8 +19,9 @@ from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.compat.server import export
 from tests.integration.certificates import make_certificate
-from tests.integration.process import ROOT, serving_by, until
+from tests.integration.process import ROOT, serving_by
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster", "/usr/sbin/haproxy"), pytest.mark.extended]
 PAGE = (ROOT / "docs/guides/pair.md").read_text()
@@ -139,7 +140,7 @@ class Reader:
 
         with subprocess.Popen(self._read_start("cqs-balancer.service"), env=variables) as haproxy:
             try:
-                until(is_routing)
+                wait_until(is_routing)
                 yield
             finally:
                 haproxy.terminate()
@@ -193,7 +194,7 @@ def test_the_steps_lead_to_a_pair_with_tls_that_knows_its_clients_and_hands_over
         assert ("with a synchronous replica" in doctor, "is active; standing by" in doctor) == (True, True), doctor
 
         reader.use_key("cqs key add admin --config /etc/cqs.toml")
-        until(lambda: "has handed over" in reader.run(find_command("cqs drain ") + " || true"))
+        wait_until(lambda: "has handed over" in reader.run(find_command("cqs drain ") + " || true"))
         sqs.create_queue(QueueName="jobs-later")
 
     for machine in "01":  # Each has made one of the two changes.

@@ -12,11 +12,12 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from deploy.pair.postgres import ReplicatedPostgres
-from tests.integration.process import refused, serving, until
+from tests.integration.process import refused, serving
 from tests.integration.test_pair import KEY, run, until_active
 from tests.needs import absent, needs
 from tests.pgbouncer import PROGRAM, PgBouncer
 from tests.postgres_server import run_postgres
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow, pytest.mark.extended]
 PAGES = ("/ready", "/health", "/metrics", "/ADMIN", "/ADMIN/nodes")
@@ -74,7 +75,7 @@ def test_a_server_whose_password_is_changed_says_so_and_shows_it_nowhere(databas
         primary.ask("ALTER ROLE cqs PASSWORD 'another'")
         try:
             primary.ask("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'cqs'")
-            until(lambda: "stands by, and can't take over" in read_reason(server))
+            wait_until(lambda: "stands by, and can't take over" in read_reason(server))
             assert "Correct the user or the password" in read_reason(server)
             shown += [*(server.get(path)[1] for path in PAGES), run(given, "user", "list")[1], run(given, "config")[1]]
         finally:
@@ -122,7 +123,7 @@ def test_on_a_full_disk_sends_fail_deletes_work_and_nothing_is_lost(small_disk, 
         with pytest.raises(CallFailed) as failure:
             fill()
         assert failure.value.status == 503
-        until(lambda: "disk is full" in server.get("/ready")[1])
+        wait_until(lambda: "disk is full" in server.get("/ready")[1])
 
         while len(found) < len(sent):
             messages = client.receive_message(url, max_number_of_messages=10, wait_time_seconds=5)
@@ -134,7 +135,7 @@ def test_on_a_full_disk_sends_fail_deletes_work_and_nothing_is_lost(small_disk, 
 
         (folder / "ballast").unlink()
         client.send_message(url, "again")
-        until(lambda: "disk is full" not in server.get("/ready")[1])
+        wait_until(lambda: "disk is full" not in server.get("/ready")[1])
         assert [one.body for one in client.receive_message(url, max_number_of_messages=10)] == ["again"]
 
 
@@ -152,7 +153,7 @@ def test_a_pair_behind_pgbouncer_survives_its_restart_and_a_kill(settings):
             )
             client.send_message(url, "before", message_group_id="g")
             pooler.kill()
-            until(lambda: "PostgreSQL at" in read_reason(first))
+            wait_until(lambda: "PostgreSQL at" in read_reason(first))
             pooler.start()
             client.send_message(url, "after the restart", message_group_id="g")
             (first if first.get("/ready")[0] == 200 else second).stop(signal.SIGKILL)

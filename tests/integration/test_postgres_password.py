@@ -8,9 +8,10 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import Postgres
-from tests.integration.process import refused, serving, until
+from tests.integration.process import refused, serving
 from tests.integration.test_pair import run
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 
@@ -47,10 +48,10 @@ def test_a_password_is_rotated_without_a_restart(postgres, tmp_path, source):
         url = server.call("CreateQueue", QueueName="jobs")["QueueUrl"]
         postgres.ask(f"ALTER USER {user} PASSWORD 'hush 2'")
         postgres.ask(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{user}'")
-        until(lambda: "password authentication failed" in server.get("/ready")[1])
+        wait_until(lambda: "password authentication failed" in server.get("/ready")[1])
         shown = [server.get("/ready")[1], server.get("/ADMIN/nodes")[1]]
         file.write_text("hush 2\n")
-        until(lambda: server.get("/ready")[0] == 200)
+        wait_until(lambda: server.get("/ready")[0] == 200)
 
         server.call("SendMessage", QueueUrl=url, MessageBody="a")
         server.consume(url, 1)

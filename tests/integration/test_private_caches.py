@@ -7,9 +7,10 @@ from urllib.error import HTTPError
 import pytest
 
 from tests.cassandra_server import to_flags
-from tests.integration.process import refused, serving, until, until_waiting
+from tests.integration.process import refused, serving, until_waiting
 from tests.needs import needs
 from tests.redis_server import RedisProcess
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(480)]
 
@@ -53,11 +54,11 @@ def test_a_paused_node_leaves_the_keyspace_to_its_successor(keyspace, tmp_path, 
                     call.result()
                 raised.value.close()
             # A heartbeat that was on its way when the node was paused may make both stand by, and either go on.
-            until(lambda: sum("serves the same keyspace" in one.get("/ready")[1] for one in (first, second)) == 1)
+            wait_until(lambda: sum("serves the same keyspace" in one.get("/ready")[1] for one in (first, second)) == 1)
             assert not (is_ready(first) and is_ready(second))
             assert second.stop()[0] == 0
 
-        until(lambda: is_ready(first))
+        wait_until(lambda: is_ready(first))
         assert take(first, url) == ["new"]
         assert first.stop()[0] == 0
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -21,6 +20,7 @@ from cqs.runtime import redis_process
 from cqs.runtime.redis_process import PrivateRedis
 from tests.needs import needs
 from tests.patching import replace_in
+from tests.waiting import until
 
 pytestmark = needs("redis-server")
 
@@ -33,13 +33,6 @@ def private(monkeypatch: pytest.MonkeyPatch) -> Iterator[PrivateRedis]:
     private = PrivateRedis()
     yield private
     private.stop()
-
-
-async def until(condition: Callable[[], bool], meanwhile: Callable[[], None] = lambda: None) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():
-            meanwhile()
-            await asyncio.sleep(0.01)
 
 
 def is_answering(private: PrivateRedis) -> bool:
@@ -55,7 +48,7 @@ async def test_one_that_was_killed_is_started_again_at_the_same_place(private: P
     private.watched()
 
     os.kill(killed, signal.SIGKILL)
-    await until(lambda: private.pid != killed and is_answering(private))
+    await until(lambda: private.pid != killed and is_answering(private), PATIENCE_S)
 
 
 async def test_one_that_can_not_be_started_for_want_of_memory_is_started_later(
@@ -70,11 +63,11 @@ async def test_one_that_can_not_be_started_for_want_of_memory_is_started_later(
     os.kill(killed, signal.SIGKILL)
     with monkeypatch.context() as patched:
         replace_in(patched, "cqs.util.system", "subprocess.Popen", without_memory)
-        await until(lambda: bool(refused), private.restart_if_dead)
+        await until(lambda: bool(refused) or private.restart_if_dead(), PATIENCE_S)
         with pytest.raises(CannotStart, match=r"can't be started: .* Cannot allocate memory"):
             PrivateRedis()
 
-    await until(lambda: private.pid != killed and is_answering(private), private.restart_if_dead)
+    await until(lambda: (private.pid != killed and is_answering(private)) or private.restart_if_dead(), PATIENCE_S)
 
 
 async def test_one_that_runs_is_left_alone(private: PrivateRedis) -> None:
@@ -98,13 +91,13 @@ async def test_it_can_be_told_to_end_though_its_parent_blocks_the_signals(privat
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     try:
         os.kill(killed, signal.SIGKILL)
-        await until(lambda: private.pid != killed, private.restart_if_dead)
+        await until(lambda: private.pid != killed or private.restart_if_dead(), PATIENCE_S)
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
     os.kill(private.pid, signal.SIGTERM)
 
-    await until(lambda: not is_answering(private))
+    await until(lambda: not is_answering(private), PATIENCE_S)
 
 
 @pytest.mark.parametrize(

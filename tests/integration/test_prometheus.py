@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.error import URLError
@@ -20,6 +20,7 @@ from deploy.cluster.ports import free_ports
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, Served, serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -72,18 +73,8 @@ def prometheus(folder: Path, endpoint: str) -> Iterator[Prometheus]:
         process.wait(timeout=60)
 
 
-def eventually(condition: Callable[[], bool], told: Callable[[], object] = str) -> None:
-    """Waits until the condition holds: Prometheus takes some time to start, and a scrape may fail on a busy machine.
-    `told`: what it says instead."""
-    give_up_s = time.monotonic() + WAIT_S_MAX
-    while time.monotonic() < give_up_s:
-        try:
-            if condition():
-                return
-        except (URLError, ConnectionError, TimeoutError):
-            pass
-        time.sleep(0.2)
-    pytest.fail(f"Prometheus never said so: {told()}")
+eventually = partial(wait_until, within_s=WAIT_S_MAX, ignoring=(URLError, ConnectionError, TimeoutError), pause_s=0.2)
+"""Prometheus takes some time to start, and a scrape may fail on a busy machine."""
 
 
 def fill(server: Served) -> None:
@@ -107,9 +98,9 @@ def test_prometheus_scrapes_the_server_and_evaluates_the_alerts(tmp_path: Path) 
     with serving("--data-dir", str(tmp_path / "cqs")) as server:
         fill(server)
         with prometheus(tmp_path, server.endpoint) as prom:
-            eventually(lambda: facts(prom) == FACTS, lambda: facts(prom))
+            eventually(lambda: facts(prom) == FACTS, explain=lambda: facts(prom))
             eventually(lambda: pending(prom) >= {"CqsDeadLetters"})
-            eventually(lambda: {rule["health"] for rule in rules(prom)} == {"ok"}, lambda: rules(prom))
+            eventually(lambda: {rule["health"] for rule in rules(prom)} == {"ok"}, explain=lambda: rules(prom))
 
 
 @pytest.mark.extended
@@ -118,7 +109,7 @@ def test_prometheus_scrapes_a_server_with_tls(tmp_path: Path) -> None:
     make_certificate(tmp_path)
     (tmp_path / "ca.pem").write_bytes((tmp_path / "cert.pem").read_bytes())
     with serving("--in-memory", *tls_flags(tmp_path)) as server, prometheus(tmp_path, server.endpoint) as prom:
-        eventually(lambda: prom.values("cqs_build_info") == {"": 1}, lambda: prom.ask("targets"))
+        eventually(lambda: prom.values("cqs_build_info") == {"": 1}, explain=lambda: prom.ask("targets"))
 
 
 FACTS = {

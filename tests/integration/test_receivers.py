@@ -13,10 +13,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from cqs.cli import cli
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.signed import KEYS, client, signed_server
 from tests.integration.test_webhook_access import connect
 from tests.receiver import Receiver
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 AWS = "https://sns.eu-south-2.amazonaws.com"
@@ -46,7 +47,7 @@ def hook(server, request):
         sns = connect(server)
         topic = sns.create_topic(Name=request.node.name)["TopicArn"]
         sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=receiver.url + "/")
-        until(lambda: receiver.confirmations)
+        wait_until(lambda: receiver.confirmations)
         yield sns, topic, receiver, json.loads(receiver.confirmations[0].body)
 
 
@@ -115,7 +116,7 @@ def test_url_can_be_subscribed_anew_after_a_visit(server, hook):
     other = {"RawMessageDelivery": "false"}
     sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=receiver.url + "/", Attributes=other)
 
-    until(lambda: len(receiver.confirmations) > 1)
+    wait_until(lambda: len(receiver.confirmations) > 1)
     assert list_arns(sns, topic) == ["PendingConfirmation"]
 
 

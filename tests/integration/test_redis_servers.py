@@ -21,8 +21,9 @@ from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
 from tests.cassandra_server import free_ports, to_flags
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.timeout(480)]
 PASSWORD = "hunter2"
@@ -150,15 +151,15 @@ def test_server_is_added_taken_out_and_removed(cluster: Cluster) -> None:
 
     assert {one["Name"]: one["State"] for one in added} == {first: "in", spare: "in"}
     assert PASSWORD not in str(added)
-    until(lambda: cluster.states(node=1) == {first: "in", spare: "in"})
+    wait_until(lambda: cluster.states(node=1) == {first: "in", spare: "in"})
     assert "Redis" in cluster.examine(spare)
 
     cluster.first.stop()
 
-    until(lambda: cluster.states() == {first: "out", spare: "in"})
+    wait_until(lambda: cluster.states() == {first: "out", spare: "in"})
     row = next(line for line in cluster.run("redis", "list").stdout.splitlines() if line.startswith(first))
     assert all(node.name in row for node in cluster.nodes)
-    until(lambda: 'cqs_cache_servers{state="out"} 1.0' in cluster.scrape())
+    wait_until(lambda: 'cqs_cache_servers{state="out"} 1.0' in cluster.scrape())
     assert f'cqs_cache_memory_ratio{{server="{first}"}} 0.0\n' in cluster.scrape()
     assert "cqs_nodes 2.0" in cluster.scrape()
 

@@ -13,8 +13,9 @@ import pytest
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.contract.sqlite.home import fill, small_disk
-from tests.integration.process import Served, command, lines_until_serving, refused, serving, until
+from tests.integration.process import Served, command, lines_until_serving, refused, serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -45,7 +46,7 @@ def test_cassandra_that_is_not_there_is_told_in_one_line(tmp_path: Path) -> None
 def test_redis_that_is_not_there_costs_nothing_but_speed(tmp_path: Path) -> None:
     (port,) = free_ports(["127.0.0.1"], 1)
     with serving("--data-dir", str(tmp_path), "--redis", f"redis://127.0.0.1:{port}") as server:
-        until(lambda: ready(server)[1]["status"] == "degraded")
+        wait_until(lambda: ready(server)[1]["status"] == "degraded")
         exchange(server)
 
 
@@ -84,10 +85,10 @@ def test_a_data_file_that_vanishes_and_comes_back(tmp_path: Path) -> None:
     with serving("--data-dir", str(tmp_path)) as server:
         assert ready(server) == (200, {"status": "ok", "auth": "open"})
         (tmp_path / "messages.db").rename(tmp_path / "elsewhere")
-        until(lambda: ready(server)[0] == 503)
+        wait_until(lambda: ready(server)[0] == 503)
         reason = ready(server)[1]["reason"]
         (tmp_path / "elsewhere").rename(tmp_path / "messages.db")
-        until(lambda: ready(server)[0] == 200)
+        wait_until(lambda: ready(server)[0] == 200)
         exchange(server)
         _, rest = server.stop()
 
@@ -104,10 +105,10 @@ def disk() -> Iterator[Path]:
 def test_a_full_disk_is_told_until_it_has_space(disk: Path) -> None:
     with serving("--data-dir", str(disk / "data")) as server:
         fill(disk / "filler")
-        until(lambda: ready(server)[1]["status"] == "degraded")
+        wait_until(lambda: ready(server)[1]["status"] == "degraded")
         status, told = ready(server)
         (disk / "filler").unlink()
-        until(lambda: ready(server) == (200, {"status": "ok", "auth": "open"}))
+        wait_until(lambda: ready(server) == (200, {"status": "ok", "auth": "open"}))
         exchange(server)
         server.stop()
 

@@ -13,10 +13,11 @@ from cqs.client import Client
 from cqs.client.signer import Keys
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.drills.node_faults import FAKETIME
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.integration.test_forwarding import read_metric, start_both
 from tests.integration.test_pair import OTHER_KEY, postgres, run, settings, start, until_active  # noqa: F401
 from tests.needs import absent, needs
+from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.extended]
@@ -60,7 +61,7 @@ def test_the_clock_of_a_standby_changes_nothing(start, settings, by):
     assert run(settings, "user", "add", "ann")[0] == 0
     key = json.loads(run(settings, "key", "add", "ann", "--output", "json")[1])
     with serving("--auth", "signed", **settings | shift_clock(by)) as second:
-        until(lambda: "3000 s off the database's" in first.get("/ready")[1])
+        wait_until(lambda: "3000 s off the database's" in first.get("/ready")[1])
         first.stop()
         until_active(second)
 
@@ -83,7 +84,9 @@ def test_a_database_whose_clock_is_ahead_deletes_no_fresh_message(tmp_path):
             primary._options["env"] = shifted
             primary.start()
             if shifted is not environment:
-                until(lambda: not receive(server, url) and "Messages that expired by it" in server.get("/ready")[1])
+                wait_until(
+                    lambda: not receive(server, url) and "Messages that expired by it" in server.get("/ready")[1]
+                )
                 assert primary.ask("SELECT count(*) FROM cqs.messages", "cqs") == "100"
 
         assert count(server, url) == [100, 0]
@@ -143,7 +146,7 @@ def test_a_key_that_the_servers_could_not_decrypt_is_refused_and_stops_no_takeov
         spoiled = """regexp_replace(value, '"sealed":"....', '"sealed":"AQAA')"""
         database.execute(f"UPDATE cqs.records SET value = {spoiled} WHERE kind = 'key'")
         database.execute("UPDATE cqs.records SET value = value::integer + 1 WHERE kind = 'identities'")
-    until(lambda: "does not decrypt access key" in first.get("/ready")[1])
+    wait_until(lambda: "does not decrypt access key" in first.get("/ready")[1])
     assert first.stop()[0] == 0
 
     until_active(second)
@@ -155,17 +158,17 @@ def test_a_key_that_the_servers_could_not_decrypt_is_refused_and_stops_no_takeov
 def test_a_standby_whose_takeover_would_fail_does_not_count_until_it_is_mended(start, settings, tmp_path):
     first, journal = start("first"), tmp_path / "elsewhere/journal"
     second = start("second", "--journal", "full", "--journal-dir", str(journal))
-    until(lambda: read_metric(first, "cqs_standby_servers"))
+    wait_until(lambda: read_metric(first, "cqs_standby_servers"))
 
     journal.parent.rename(tmp_path / "away")
     journal.parent.touch()
-    until(lambda: not read_metric(first, "cqs_standby_servers"))
-    until(lambda: "Server second: The journal in" in first.get("/ready")[1])
+    wait_until(lambda: not read_metric(first, "cqs_standby_servers"))
+    wait_until(lambda: "Server second: The journal in" in first.get("/ready")[1])
     assert "not fit to take over" in second.get("/ADMIN/nodes")[1]
     assert run(settings, "doctor", "--port", "0")[0] == run({}, "drain", "--endpoint", first.endpoint)[0] == 1
 
     journal.parent.unlink()
-    until(lambda: read_metric(first, "cqs_standby_servers"))
+    wait_until(lambda: read_metric(first, "cqs_standby_servers"))
 
 
 def test_an_active_server_whose_password_has_stopped_working_steps_down_and_no_call_fails(tmp_path):
@@ -178,7 +181,7 @@ def test_an_active_server_whose_password_has_stopped_working_steps_down_and_no_c
             servers.append(stack.enter_context(serving(**given)))
         first, second = servers
         url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]
-        until(lambda: read_metric(first, "cqs_standby_servers"))
+        wait_until(lambda: read_metric(first, "cqs_standby_servers"))
 
         file.write_text("another")
         database.primary.ask("ALTER ROLE cqs PASSWORD 'another'")
@@ -187,7 +190,7 @@ def test_an_active_server_whose_password_has_stopped_working_steps_down_and_no_c
         first.call("SendMessage", QueueUrl=url, MessageBody="a")
 
         assert second.get("/ready")[0] == 200
-        until(lambda: "Correct the user or the password" in first.get("/ready")[1])
+        wait_until(lambda: "Correct the user or the password" in first.get("/ready")[1])
         assert count(first, url) == [1, 0]
 
 
@@ -227,6 +230,6 @@ def test_the_change_log_has_commands_and_older_files_and_no_reports_of_workers(s
         sent = first.call("SendMessage", QueueUrl=url, MessageBody="report", DelaySeconds=20)
         assert first.call("ChangeMessages", QueueUrl=url, Change="delete", MessageIds=[sent["MessageId"]])["Changed"]
 
-    until(lambda: "PurgeQueue" in first.get("/ADMIN/changes.jsonl")[1])
+    wait_until(lambda: "PurgeQueue" in first.get("/ADMIN/changes.jsonl")[1])
     found = [json.loads(line)["action"] for line in first.get("/ADMIN/changes.jsonl")[1].splitlines()]
     assert found == ["PurgeQueue", "AddUser", "CreateQueue", "CreateQueue", "ChangeMessages"]

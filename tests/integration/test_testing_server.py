@@ -24,9 +24,10 @@ from botocore.config import Config
 from cqs.client import Client, Keys
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.testing import Server
-from tests.integration.process import until, until_waiting
+from tests.integration.process import until_waiting
 from tests.processes import children_of, runs
 from tests.sdk.behaviour.talk import arn, bodies, counts, receive, refused, send, send_to_group
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -268,7 +269,7 @@ def test_call_to_a_dead_server_fails_with_its_log():
     with Server() as server:
         (child,) = set(children_of(os.getpid())) - before
         os.kill(child, signal.SIGTERM)
-        until(lambda: not runs(child))
+        wait_until(lambda: not runs(child))
 
         with pytest.raises(CqsError, match=r'(?s)did not answer.*"stopped"'):
             server.reset()
@@ -281,4 +282,4 @@ def test_server_ends_when_the_tests_are_killed():
         (child,) = children_of(tests.pid)
         tests.kill()
 
-    until(lambda: not runs(child))
+    wait_until(lambda: not runs(child))

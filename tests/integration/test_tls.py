@@ -24,17 +24,9 @@ from cqs.config import load
 from cqs.errors import ConfigError
 from cqs.runtime.tls import Certificate
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
-from tests.integration.process import (
-    ROOT,
-    START_S_MAX,
-    Served,
-    command,
-    lines_until_serving,
-    serving,
-    until,
-    until_waiting,
-)
+from tests.integration.process import ROOT, START_S_MAX, Served, command, lines_until_serving, serving, until_waiting
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -92,7 +84,7 @@ def test_certificate_is_changed_on_sighup_while_connections_live(server: Served,
         assert is_answered(living)
         new = make_certificate(folder)
         server.process.send_signal(signal.SIGHUP)
-        until(lambda: serial_now() == new)
+        wait_until(lambda: serial_now() == new)
         assert is_answered(living) and serial_of(living) == old != new
 
         (folder / "key.pem").write_text("-----BEGIN PRIVATE KEY-----\nnonsense\n-----END PRIVATE KEY-----\n")
@@ -146,7 +138,7 @@ def test_a_certificate_changed_during_startup_is_presented(tmp_path: Path) -> No
         starting = subprocess.Popen(
             command(*flags, *tls_flags(tmp_path)), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT
         )
-        until(lambda: str(tmp_path / "lock") in open_files_of(starting.pid), within_s=START_S_MAX)
+        wait_until(lambda: str(tmp_path / "lock") in open_files_of(starting.pid), within_s=START_S_MAX)
         new = make_certificate(tmp_path)
         starting.send_signal(signal.SIGHUP)
     try:
@@ -187,7 +179,7 @@ def test_connections_count_before_they_say_hello(tmp_path: Path) -> None:
         assert select.select(silent, [], [], 0)[0] == []
         for one in silent:
             one.close()
-        until(lambda: is_served(port))
+        wait_until(lambda: is_served(port))
         assert server.stop()[0] == 0
 
 
@@ -278,7 +270,7 @@ def test_a_scraper_with_the_token_learns_when_the_presented_certificate_ends(tmp
 
         make_certificate(tmp_path, days=90)
         server.process.send_signal(signal.SIGHUP)
-        until(lambda: round((scrape("sesame")[1][0] - end_s) / 86_400) == 89)
+        wait_until(lambda: round((scrape("sesame")[1][0] - end_s) / 86_400) == 89)
 
 
 def test_an_empty_file_does_not_turn_the_token_off(tmp_path: Path) -> None:

@@ -14,8 +14,9 @@ import redis
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.integration.doctor_case import doctor
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, needs("redis-server")]
 
@@ -35,7 +36,7 @@ def as_sentinel(folder: Path) -> Iterator[str]:
     config.write_text(f"port 0\nunixsocket {path}\ndir {folder}\n")
     with subprocess.Popen(["redis-server", config, "--sentinel"], stdout=subprocess.DEVNULL) as process:
         try:
-            until(path.exists)
+            wait_until(path.exists)
             yield f"unix://{path}"
         finally:
             process.kill()

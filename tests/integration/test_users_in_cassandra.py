@@ -10,9 +10,10 @@ from click.testing import CliRunner
 
 from cqs.cli import cli
 from cqs.store.cassandra import Options
-from tests.integration.process import refused, serving, until
+from tests.integration.process import refused, serving
 from tests.integration.signed import client, said
 from tests.needs import needs
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 MASTER_KEY = "A" * 43 + "="
@@ -48,7 +49,7 @@ def test_key_made_by_a_command_works_until_another_command_disables_it(cluster: 
         assert said(sqs.list_queues) == (200, "")
 
         assert told(cluster, "key", "disable", key["key_id"])[0]["enabled"] is False
-        until(lambda: said(sqs.list_queues) == (403, "InvalidClientTokenId"))
+        wait_until(lambda: said(sqs.list_queues) == (403, "InvalidClientTokenId"))
         code, rest = server.stop()
 
     assert (code, "Traceback" in rest) == (0, False), rest

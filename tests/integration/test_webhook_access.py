@@ -14,9 +14,10 @@ import botocore.config
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.process import refused, serving, until
+from tests.integration.process import refused, serving
 from tests.integration.signed import KEYS, said, signed_server
 from tests.receiver import Receiver
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +35,7 @@ def test_the_token_confirms_without_a_signature_and_allows_nothing_else(tmp_path
         topic = sns.create_topic(Name="news")["TopicArn"]
         wanted = {"TopicArn": topic, "Protocol": "http", "Endpoint": receiver.url.replace("//", "//tea:sesame@") + "/"}
         own = {"SubscriptionArn": sns.subscribe(**wanted, ReturnSubscriptionArn=True)["SubscriptionArn"]}
-        until(lambda: receiver.confirmations)
+        wait_until(lambda: receiver.confirmations)
         link = "/?" + urlsplit(json.loads(receiver.confirmations[0].body)["SubscribeURL"]).query
 
         wrong, absent = server.get(link + "0"), server.get(link.replace(":news", ":absent"))
@@ -69,7 +70,7 @@ def test_an_sdk_confirms_without_keys_unless_it_asks_for_authentication(tmp_path
         keyless = boto3.client("sns", endpoint_url=server.endpoint, region_name="us-east-1", config=unsigned)
         topic = sns.create_topic(Name="news")["TopicArn"]
         sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=receiver.url + "/")
-        until(lambda: receiver.confirmations)
+        wait_until(lambda: receiver.confirmations)
         wanted = {"TopicArn": topic, "Token": json.loads(receiver.confirmations[0].body)["Token"]}
         refused = 403, "MissingAuthenticationToken"
 

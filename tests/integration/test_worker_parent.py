@@ -9,13 +9,14 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.processes import children_of, runs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -55,20 +56,13 @@ def running(*arguments: str) -> Iterator[Parent]:
         parent.process.communicate()
 
 
-def until(is_so: Callable[[], bool]) -> None:
-    give_up_s = time.monotonic() + S_MAX
-    while not is_so():
-        assert time.monotonic() < give_up_s
-        time.sleep(0.01)
-
-
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_a_worker_that_ends_is_replaced_and_the_port_answers_all_the_time(number: int) -> None:
     with running() as parent:
         before = parent.workers()
         os.kill(min(before), number)
         answers = [parent.who_answers() for _ in range(200)]
-        until(lambda: len(parent.workers() - before) == 1)
+        wait_until(lambda: len(parent.workers() - before) == 1, S_MAX, pause_s=0.01)
 
         assert len(before) == WORKERS
         assert answers.count(0) <= (number == signal.SIGKILL)
@@ -80,7 +74,7 @@ def test_a_worker_that_can_not_be_replaced_at_once_is_replaced_later() -> None:
     with running("poor") as parent:
         before = parent.workers()
         os.kill(min(before), signal.SIGKILL)
-        until(lambda: len(parent.workers() - before) == 1)
+        wait_until(lambda: len(parent.workers() - before) == 1, S_MAX, pause_s=0.01)
 
         assert len(parent.workers()) == WORKERS
         assert parent.who_answers() in parent.workers()
@@ -90,7 +84,7 @@ def test_workers_that_start_after_the_files_were_reread_have_them_as_they_are_no
     with running("reread") as parent:
         before = parent.workers()
         parent.process.send_signal(signal.SIGHUP)
-        until(lambda: len(parent.workers() - before) == WORKERS)
+        wait_until(lambda: len(parent.workers() - before) == WORKERS, S_MAX, pause_s=0.01)
 
         assert [parent.who_answers() for _ in range(20)] == [1] * 20
 
@@ -122,7 +116,7 @@ def test_workers_hear_of_a_parent_that_was_killed() -> None:
         workers = parent.workers()
         parent.process.kill()
 
-        until(lambda: not any(map(runs, workers)))
+        wait_until(lambda: not any(map(runs, workers)), S_MAX, pause_s=0.01)
 
 
 def test_a_worker_that_hangs_is_killed_at_the_second_wish() -> None:
@@ -130,7 +124,7 @@ def test_a_worker_that_hangs_is_killed_at_the_second_wish() -> None:
         workers = parent.workers()
         os.kill(min(workers), signal.SIGSTOP)
         parent.process.send_signal(signal.SIGTERM)
-        until(lambda: sum(map(runs, workers)) == 1)
+        wait_until(lambda: sum(map(runs, workers)) == 1, S_MAX, pause_s=0.01)
         time.sleep(1.1)
         parent.process.send_signal(signal.SIGTERM)
 

@@ -23,10 +23,11 @@ from cqs.journal.files import find_files
 from cqs.store.cassandra import Options
 from tests.cassandra_server import to_flags
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
-from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving, until
+from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving
 from tests.needs import needs
 from tests.processes import children_of, name_of, runs
 from tests.unit.journal.bench import lines_of
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -136,7 +137,7 @@ class TestWorkers:
 
     def test_a_scrape_tells_of_all_of_them_in_one_page(self, server: Served) -> None:
         with Load(server) as load:
-            until(lambda: load.done > 50)
+            wait_until(lambda: load.done > 50)
         page = page_of_all(server)
         requests = re.findall(r'cqs_requests_total\{worker="\d",action="ListQueues",[^}]*\} (\d+)', page)
 
@@ -148,9 +149,9 @@ class TestWorkers:
 
     def test_the_node_drains_with_all_its_workers(self, server: Served) -> None:
         whole = {"AnsweredReceives": 0, "Workers": WORKERS}
-        until(lambda: drained(server) == {"Draining": True} | whole)
+        wait_until(lambda: drained(server) == {"Draining": True} | whole)
         assert {server.get("/ready")[0] for _ in range(30)} == {503}
-        until(lambda: drained(server, "--undo")["Workers"] == WORKERS)
+        wait_until(lambda: drained(server, "--undo")["Workers"] == WORKERS)
         assert {server.get("/ready")[0] for _ in range(30)} == {200}
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
@@ -159,7 +160,7 @@ class TestWorkers:
         (one, *others) = before
         with Load(server) as load:
             os.kill(one, number)
-            until(lambda: len(workers_of(server) - before) == 1)
+            wait_until(lambda: len(workers_of(server) - before) == 1)
             page_of_all(server)
 
         assert workers_of(server) >= set(others)
@@ -190,10 +191,10 @@ class TestOthers:
             port = urlsplit(server.endpoint).port or 0
             serial = make_certificate(tmp_path)
             server.process.send_signal(signal.SIGHUP)
-            until(lambda: all(shown(port) == serial for _ in range(30)))
+            wait_until(lambda: all(shown(port) == serial for _ in range(30)))
             for worker in workers_of(server):
                 os.kill(worker, signal.SIGKILL)
-            until(lambda: shown(port) == serial, within_s=START_S_MAX)
+            wait_until(lambda: shown(port) == serial, within_s=START_S_MAX)
 
             assert server.stop()[0] == 0
 
@@ -236,7 +237,7 @@ class TestOthers:
         with serving(*flags) as server:
             children = named_children_of(server)
             server.process.kill()
-            until(lambda: not [pid for pid in children if runs(pid)])
+            wait_until(lambda: not [pid for pid in children if runs(pid)])
         assert set(FOLDERS.glob("cqs-siblings-*")) - before == set()
 
 

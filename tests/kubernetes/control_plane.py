@@ -10,11 +10,12 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.hosts.network import Network, wait_until
+from tests.hosts.network import Network
 from tests.kubernetes.api import Api
 from tests.kubernetes.certificates import create_certificate
 from tests.needs import absent
 from tests.sdk.toolchains import kubernetes_folder
+from tests.waiting import wait_until
 
 PROGRAMS = "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "helm"
 
@@ -57,12 +58,12 @@ class ControlPlane:
             f"--service-account-key-file={self._certificate}",
             f"--service-account-signing-key-file={self._key}",
         )
-        wait_until(self._is_ready, explain=self._host.end_of_log)
+        wait_until(self._is_ready, 120, explain=self._host.end_of_log)
         options = f"--kubeconfig={self._kubeconfig}", "--leader-elect=false", "--secure-port=0"
         plugins = f"--flex-volume-plugin-dir={self._folder / 'plugins'}"  # or it creates one in /usr
         self._host.start(*self._build_command("kube-controller-manager"), *options, plugins)
         self._host.start(*self._build_command("kube-scheduler"), *options)
-        wait_until(lambda: self.api.list("/api/v1/serviceaccounts"), explain=self._host.end_of_log)
+        wait_until(lambda: self.api.list("/api/v1/serviceaccounts"), 120, explain=self._host.end_of_log)
 
     def run_helm(self, *words: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:
         command = *self._build_command("helm"), f"--kubeconfig={self._kubeconfig}", *words

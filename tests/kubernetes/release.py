@@ -17,7 +17,6 @@ from botocore.config import Config
 
 from deploy.cluster.started import Started
 from deploy.helm.manifests import CHART, REPOSITORY
-from tests.hosts.network import wait_until
 from tests.kubernetes.api import Object, is_deleted, is_ready
 from tests.kubernetes.certificates import create_certificate
 from tests.kubernetes.control_plane import ControlPlane
@@ -25,6 +24,7 @@ from tests.kubernetes.kubelet import Kubelets
 from tests.kubernetes.pod_worker import PodWorker
 from tests.kubernetes.proxy import Proxy
 from tests.unit.sources import ROOT
+from tests.waiting import wait_until
 
 SYNC_S = 1
 WAIT_S = 240

@@ -12,7 +12,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from deploy.cluster.started import Started
-from tests.hosts.network import wait_until
+from tests.waiting import wait_until
 
 ROUND_PAUSE_S = 0.5
 BACKLOG = 5
@@ -51,6 +51,7 @@ class Traffic(Started):
         before = list(self._rounds)
         wait_until(
             lambda: all(now > then + 1 for now, then in zip(self._rounds, before, strict=True)),
+            120,
             explain=lambda: f"rounds went from {before} to {self._rounds}; {self.errors[-3:]}",
         )
 
@@ -64,7 +65,7 @@ class Traffic(Started):
             self._consume(0, 10)
             return self._sent <= self._received
 
-        wait_until(receive_rest, explain=lambda: f"lost: {self._sent - self._received}")
+        wait_until(receive_rest, 120, explain=lambda: f"lost: {self._sent - self._received}")
 
     def describe(self) -> str:
         seconds = sorted(round(longest, 1) for longest in self._longest_calls_s)

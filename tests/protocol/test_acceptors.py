@@ -13,8 +13,8 @@ import pytest
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import DEFAULT_LIMITS
-from tests.protocol.world import eventually
 from tests.tls import Certificate, certificate
+from tests.waiting import eventually
 
 
 class Named(asyncio.Protocol):

@@ -18,7 +18,8 @@ from cqs.util.fair_semaphore import FairSemaphore, Permit
 from tests.engine import make_bench
 from tests.protocol.test_unread_answers import BOTH_LANES
 from tests.protocol.wire import wire
-from tests.protocol.world import FIFO, STANDARD, eventually, json_request, make_world, read_answer, until_waiting
+from tests.protocol.world import FIFO, STANDARD, json_request, make_world, read_answer, until_waiting
+from tests.waiting import eventually
 
 LARGE = "." * 1_000_000
 RECEIVE_TEN = wire(json_request("ReceiveMessage", b'{"QueueUrl":"/000000000000/orders","MaxNumberOfMessages":10}'))

@@ -12,7 +12,8 @@ from aiohttp import web
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
-from tests.protocol.world import eventually, make_world, read_answer
+from tests.protocol.world import make_world, read_answer
+from tests.waiting import eventually
 
 GET = b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
 

@@ -13,7 +13,8 @@ from cqs.shapes.extensions import PeekedMessage
 from cqs.transfer.copying import to_import_entry
 from tests.protocol.test_admission import stall
 from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
-from tests.protocol.world import eventually, make_world
+from tests.protocol.world import make_world
+from tests.waiting import eventually
 
 
 @pytest.fixture

@@ -11,17 +11,8 @@ import pytest
 from cqs.api.actions import parameters
 from cqs.api.request import Reply, Request
 from cqs.service import delete
-from tests.protocol.world import (
-    FIFO,
-    STANDARD,
-    World,
-    eventually,
-    json_request,
-    make_world,
-    read_answer,
-    until_waiting,
-    wire_of,
-)
+from tests.protocol.world import FIFO, STANDARD, World, json_request, make_world, read_answer, until_waiting, wire_of
+from tests.waiting import eventually
 
 POLL = json_request(
     "ReceiveMessage",

@@ -25,8 +25,9 @@ from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
-from tests.engine import make_bench, spy_on_commits, until
-from tests.protocol.world import BASE, code_of, eventually, headers_of, json_request, make_world
+from tests.engine import make_bench, spy_on_commits
+from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
+from tests.waiting import eventually, yield_until
 
 
 class Connection:
@@ -89,7 +90,7 @@ class Site:
 
 
 async def list_codes(connections):
-    await until(lambda: all(one.reply for one in connections))
+    await yield_until(lambda: all(one.reply for one in connections))
     return [one.code for one in connections]
 
 
@@ -215,7 +216,7 @@ async def test_a_long_poll_that_got_nothing_of_the_take_waits():
     site = await Site().open()
     await list_codes([site.send("q0", "first")])
     receives = [site.offer("ReceiveMessage", "q0", WaitTimeSeconds=20) for _ in range(2)]
-    await until(lambda: site.bench.engine.waiters.asleep(site.queues[0].uid) == 1)
+    await yield_until(lambda: site.bench.engine.waiters.asleep(site.queues[0].uid) == 1)
     assert receives[1].run is None
 
     site.send("q0", "second")
@@ -230,7 +231,7 @@ async def test_a_take_is_bounded_and_waits_for_admission():
     flood = Permit(site.dispatcher.admission.answers, "flood")
     flood.resize(site.dispatcher.admission.answers.capacity)
     held = [site.offer("ReceiveMessage", "q0") for _ in range(2)]
-    await until(lambda: site.dispatcher.admission.waiting_count == 2)
+    await yield_until(lambda: site.dispatcher.admission.waiting_count == 2)
     assert (await site.bench.counts(site.queues[0])).in_flight == 0
     flood.resize(0)
     await list_codes(held)
@@ -308,7 +309,7 @@ async def test_a_send_waits_for_admission():
     flood.resize(CALLS_BYTES)
     send = site.send("q0")
 
-    await until(lambda: site.dispatcher.admission.waiting_count == 1)
+    await yield_until(lambda: site.dispatcher.admission.waiting_count == 1)
     assert await site.bench.stored(site.queues[0]) == []
     flood.resize(0)
     assert await list_codes([send]) == [""]
@@ -362,12 +363,12 @@ async def test_nothing_is_answered_or_received_before_the_commit_and_a_cancelled
 
     site.appends.side_effect = hang
     sends = [site.send("q0"), site.send("q1")]
-    await until(lambda: site.appends.await_count == 1)
+    await yield_until(lambda: site.appends.await_count == 1)
     assert await site.bench.bodies(site.queues[0]) == []
 
     sends[1].run.cancel()
 
-    await until(lambda: len(site.list_events("doubtful")) == 2)
+    await yield_until(lambda: len(site.list_events("doubtful")) == 2)
     assert [one.reply for one in sends] == [None, None]
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
 
@@ -447,7 +448,7 @@ async def park(site, count, name="q0", **members):
     waiters = site.bench.engine.waiters
     total = len(waiters) + count
     polls = [site.offer("ReceiveMessage", name, WaitTimeSeconds=20, **members) for _ in range(count)]
-    await until(lambda: len(waiters) == total and waiters.is_idle())
+    await yield_until(lambda: len(waiters) == total and waiters.is_idle())
     return polls
 
 

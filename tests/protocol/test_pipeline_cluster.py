@@ -10,9 +10,9 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.store.interface import Wanted
 from tests.cluster import two_nodes
-from tests.engine import until
 from tests.protocol.test_pipeline import Site, list_codes
 from tests.protocol.world import headers_of
+from tests.waiting import yield_until
 
 
 async def prepare_calls(site, node, queue):
@@ -95,7 +95,7 @@ async def test_a_fifo_send_that_waits_for_its_id_holds_up_no_other():
     await town.store.claim(queue, [Wanted("", "a", address)], 60_000)
     retry, *rest = (site.send(queue.name, one, MessageGroupId=one, MessageDeduplicationId=one) for one in "abc")
 
-    await until(lambda: all(one.reply for one in rest))
+    await yield_until(lambda: all(one.reply for one in rest))
 
     assert retry.reply is None
     await town.store.release(queue, [address])

@@ -12,8 +12,9 @@ from cqs.service.engine import Tuning
 from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from tests.engine import ACCOUNT, make_bench, until
+from tests.engine import ACCOUNT, make_bench
 from tests.protocol.world import make_world
+from tests.waiting import yield_until
 
 HOUR_MS = 3_600_000
 
@@ -322,7 +323,7 @@ async def test_waiting_receive_is_woken_when_a_limit_no_longer_holds(jobs, freed
     await jobs.call("SetTenant", Tenant="a", **({"Rate": 1} if freed_by == "rate" else {"Concurrency": 1}))
     (first,) = await jobs.receive()
     waiting = asyncio.create_task(receive(jobs.bench.engine, jobs.queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: jobs.bench.engine.waiters.asleep(jobs.queue.uid))
+    await yield_until(lambda: jobs.bench.engine.waiters.asleep(jobs.queue.uid))
 
     if freed_by == "rate":
         await jobs.advance(1_000)
@@ -331,7 +332,7 @@ async def test_waiting_receive_is_woken_when_a_limit_no_longer_holds(jobs, freed
     else:
         await jobs.change(first, freed_by, Milliseconds=HOUR_MS)
 
-    await until(waiting.done)
+    await yield_until(waiting.done)
     assert [one.message.body for one in waiting.result()] == ["second"]
 
 

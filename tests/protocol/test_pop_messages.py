@@ -7,9 +7,10 @@ import asyncio
 import pytest
 
 from cqs.service.engine import Tuning
-from tests.engine import make_bench, until
+from tests.engine import make_bench
 from tests.protocol.extension_world import refused, told, world_with
 from tests.protocol.world import FIFO, make_world
+from tests.waiting import yield_until
 
 SINGLE = {"cqs:delivery": "single"}
 
@@ -35,7 +36,7 @@ async def test_pop_returns_what_a_receive_would_and_the_store_has_it_no_more():
 async def test_pop_waits_for_a_message():
     world = await make_world(waits=True)
     waiting = asyncio.create_task(told(world, "PopMessages", WaitTimeSeconds=20))
-    await until(lambda: world.bench.engine.waiters.count(world.standard.uid) == 1)
+    await yield_until(lambda: world.bench.engine.waiters.count(world.standard.uid) == 1)
 
     await told(world, "SendMessage", MessageBody="late")
 

@@ -10,7 +10,8 @@ import pytest
 from cqs.api.http.connection import Connection
 from cqs.api.http.fast_path import FastConnection
 from cqs.api.http.limits import HttpLimits
-from tests.protocol.world import ANSWER_S_MAX, Door, eventually, make_world, read_answer
+from tests.protocol.world import ANSWER_S_MAX, Door, make_world, read_answer
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("looks_often")
 SHORT_S = 0.05

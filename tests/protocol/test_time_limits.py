@@ -7,8 +7,8 @@ import json
 
 import pytest
 
-from tests.engine import until
 from tests.protocol.world import FIFO, STANDARD, code_of, headers_of, make_world, until_waiting
+from tests.waiting import yield_until
 
 
 async def call(world, action, url, **members):
@@ -76,7 +76,7 @@ async def test_a_visibility_timeout_of_zero_wakes_a_long_poll(url):
 
     await call(world, "ChangeMessageVisibility", url, ReceiptHandle=handle, VisibilityTimeout=0)
 
-    await until(poll.done)
+    await yield_until(poll.done)
     assert len(poll.result()) == 1
 
 

@@ -12,8 +12,8 @@ import pytest
 
 from cqs.api.http.limits import DEFAULT_LIMITS
 from cqs.api.http.tls import TlsTransport
-from tests.protocol.world import eventually
 from tests.tls import certificate
+from tests.waiting import eventually
 
 
 class Sink(asyncio.Protocol):

@@ -8,7 +8,8 @@ from cqs.api.errors import HttpError
 from cqs.api.http.framing import HeadReader
 from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, answer
-from tests.protocol.world import eventually, make_world, until_waiting
+from tests.protocol.world import make_world, until_waiting
+from tests.waiting import eventually
 
 PIECE = bytes(100_000)
 

@@ -14,7 +14,8 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, PROBE, answer, wire
-from tests.protocol.world import ANSWER_S_MAX, Door, World, eventually, json_request, make_world, until_waiting
+from tests.protocol.world import ANSWER_S_MAX, Door, World, json_request, make_world, until_waiting
+from tests.waiting import eventually
 
 BODY_SIZE = 1_000_000
 BUFFER = 4_096

@@ -18,9 +18,9 @@ from cqs.cluster.worker_rpc import SocketRpc
 from cqs.node import drain
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.util.frames import framed
-from tests.engine import until
 from tests.protocol.measured import Measured, measured_bench
 from tests.protocol.world import make_world
+from tests.waiting import yield_until
 
 
 @pytest.fixture(autouse=True)
@@ -59,7 +59,7 @@ async def test_whichever_worker_is_asked_the_whole_node_drains(pair: tuple[Measu
     waiting = asyncio.create_task(
         receive(engine, other.world.standard, ReceiveRequest(wait_ms=20_000), lambda: True),
     )
-    await until(lambda: len(engine.waiters) == 1)
+    await yield_until(lambda: len(engine.waiters) == 1)
 
     reply = await one.world.json("DrainNode")
 

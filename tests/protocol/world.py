@@ -14,7 +14,7 @@ import json
 import random
 import socket
 import xml.etree.ElementTree as ElementTree
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -31,6 +31,7 @@ from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
 from cqs.service.engine import Tuning
 from tests.engine import Bench, make_bench
+from tests.waiting import eventually
 
 HOST = "localhost:9324"
 BASE = f"http://{HOST}/000000000000"
@@ -114,13 +115,6 @@ class Door:
             return await read_answer(reader)
         finally:
             writer.close()
-
-
-async def eventually(condition: Callable[[], bool]) -> None:
-    """Lets sockets and other tasks run until the condition holds."""
-    async with asyncio.timeout(ANSWER_S_MAX):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0)
 
 
 async def until_waiting(world: World, count: int = 1) -> None:

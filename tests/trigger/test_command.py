@@ -7,11 +7,11 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 
 import pytest
 
 from tests.sdk import toolchains
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 APP = """
@@ -79,13 +79,6 @@ def finish(process):
     return process.returncode, {name: count for name, count in stopped.items() if isinstance(count, int)}, log
 
 
-def wait_for(condition):
-    deadline_s = time.monotonic() + 100
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
-
-
 def test_a_crash_or_a_timeout_fails_only_its_own_call(create, start, tmp_path):
     create("q").send("crash", "wait", "good")
 
@@ -102,7 +95,7 @@ def test_a_crash_or_a_timeout_fails_only_its_own_call(create, start, tmp_path):
 def test_sigterm_lets_a_call_finish_within_the_grace_period(create, start, tmp_path, grace, outcome, left):
     (queue := create("q.fifo")).send("wait", "next", MessageGroupId="a")
     process = start("q.fifo", "app:handler", "--batch-size=1", "-c1", "--timeout=900", "--grace", grace)
-    wait_for((tmp_path / "wait").exists)
+    wait_until((tmp_path / "wait").exists, 100)
 
     process.send_signal(signal.SIGTERM)
     if outcome == "completed":
@@ -117,7 +110,7 @@ def test_sigterm_lets_a_call_finish_within_the_grace_period(create, start, tmp_p
 def test_until_idle_fails_if_it_is_interrupted(create, start, tmp_path):
     create("q.fifo").send("wait", "next", MessageGroupId="a")
     process = start("q.fifo", "app:handler", "--batch-size=1", "-c1", "--timeout=900", "--grace=100", "--until-idle")
-    wait_for((tmp_path / "wait").exists)
+    wait_until((tmp_path / "wait").exists, 100)
 
     process.send_signal(signal.SIGTERM)
     assert any("trigger_stopping" in line for line in process.stderr)
@@ -130,10 +123,10 @@ def test_until_idle_fails_if_it_is_interrupted(create, start, tmp_path):
 def test_until_idle_fails_after_a_lost_lease(create, start, tmp_path):
     (queue := create("q", VisibilityTimeout="1")).send("wait")
     process = start("q", "app:handler", "-c1", "--timeout=900", "--until-idle")
-    wait_for((tmp_path / "wait").exists)
+    wait_until((tmp_path / "wait").exists, 100)
 
     process.send_signal(signal.SIGSTOP)
-    wait_for(lambda: queue.count() == (1, 0))
+    wait_until(lambda: queue.count() == (1, 0), 100)
     queue.client.purge_queue(queue.url)
     process.send_signal(signal.SIGCONT)
     assert any("lease_lost" in line for line in process.stderr)
@@ -226,7 +219,7 @@ def test_serverless_offline_runs_the_functions_of_its_packaged_template(create, 
     command = [serverless, "offline", "start", "--host", "127.0.0.1", "--lambdaPort", str(port)]
     with subprocess.Popen(command, **options) as offline:
         try:
-            wait_for(is_listening)
+            wait_until(is_listening, 100)
             template = ".serverless/cloudformation-template-update-stack.json"
             process = start("--template", template, "--lambda-endpoint", f"http://127.0.0.1:{port}", "--until-idle")
             code, outcomes, log = finish(process)

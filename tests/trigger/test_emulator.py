@@ -9,7 +9,6 @@ import socket
 import struct
 import subprocess
 import sys
-import time
 
 import pytest
 
@@ -17,6 +16,7 @@ from cqs.client import Client
 from cqs.trigger import Mapping, run_until_idle
 from tests import needs
 from tests.sdk import toolchains
+from tests.waiting import wait_until
 
 ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child")
 APP = """
@@ -49,12 +49,7 @@ def test_only_what_the_emulators_handler_has_handled_is_deleted(tmp_path):
 
 
 def wait_for_port(port):
-    for _ in range(1_000):
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.1)
-    raise TimeoutError(port)
+    wait_until(lambda: socket.create_connection(("127.0.0.1", port)), 100, ignoring=OSError, pause_s=0.1).close()
 
 
 def main(folder):

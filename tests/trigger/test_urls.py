@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 
 from cqs.trigger import Mapping, running, source
 from cqs.trigger.functions import Unavailable
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 INVOKE = "/2015-03-31/functions/brew/invocations"
@@ -38,12 +39,6 @@ def start(port, stopping=None, grace_s=60, path="/f", **options):
     mapping = Mapping("q", f"http://127.0.0.1:{port.getsockname()[1]}{path}", **options)
     run = running.run([mapping], None, stopping or asyncio.Event(), grace_s, until_idle=not stopping)
     return asyncio.create_task(run)
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
 
 
 @pytest.mark.parametrize(

@@ -9,10 +9,10 @@ from playwright.sync_api import expect
 from tests.console.browser.eye import NARROW
 from tests.console.browser.test_actions import flash
 from tests.console.browser.world import ACCOUNT, client
-from tests.integration.process import until
 from tests.needs import needs
 from tests.receiver import Receiver
 from tests.subscribers import FAILURE, PASSWORD
+from tests.waiting import wait_until
 
 pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 TOPIC = f"/t/{ACCOUNT}/hooks"
@@ -35,7 +35,7 @@ def test_a_webhook_is_subscribed_confirmed_repaired_and_sent_its_kept_copy(serve
         eye.picture("webhook-pending")
         assert eye.accessibility(axe) == []
         page.get_by_role("button", name="Ask again to confirm").click()
-        until(lambda: len(receiver.confirmations) == 2)
+        wait_until(lambda: len(receiver.confirmations) == 2)
         urlopen(json.loads(receiver.confirmations[0].body)["SubscribeURL"]).close()
 
         receiver.answer = lambda _: 503

@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from tests.consumer.helpers import count_messages
-from tests.integration.process import until
 from tests.needs import needs
 from tests.unit.sources import ROOT
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 POSTGRESQL = pytest.param("postgresql", marks=needs("pg_ctlcluster"))
@@ -22,7 +22,7 @@ def test_only_committed_jobs_run_and_dropped_connections_fail_none(client, engin
     assert count_messages(client) == (7, 0, 1)  # before any worker runs
 
     start("cqs work bank.jobs:app --concurrency 2")
-    until(lambda: len(sql("SELECT id FROM bank_note")) >= 8 and count_messages(client) == (0, 0, 1), 120)
+    wait_until(lambda: len(sql("SELECT id FROM bank_note")) >= 8 and count_messages(client) == (0, 0, 1), 120)
     of_tasks_framework = ["builtins.KeyError", "('a', 1) {'b': None} in acme/1", "echo"]
     expected = ["bypassed", "outside", "committed :x %s", "7", "forced", *of_tasks_framework]
     assert sorted(sql("DELETE FROM bank_note RETURNING text")) == sorted(expected)
@@ -33,7 +33,7 @@ def test_only_committed_jobs_run_and_dropped_connections_fail_none(client, engin
         for number, task in enumerate(["note", "note_async"] * 3):  # they have no retries, and the relay must send them
             job = json.dumps({"pool": "jobs", "task": task, "args": {"text": ""}})
             sql(f"INSERT INTO cqs_outbox VALUES (gen_random_uuid(), 'jobs', '{job}', 1, {number}, 0, '')")
-        until(lambda: len(sql("SELECT id FROM bank_note")) == 6 and count_messages(client) == (0, 0, 1), 120)
+        wait_until(lambda: len(sql("SELECT id FROM bank_note")) == 6 and count_messages(client) == (0, 0, 1), 120)
         sql("DELETE FROM bank_note")
     assert count_messages(client, "jobs-dead") == (0, 0, 0)
 
@@ -55,7 +55,7 @@ def test_example(cqs_server, tmp_path):
 
     assert run("signup.py") == ["ada: signed up", "bob: rolled back"]
     printed = []  # on a very slow machine the program exits with the row claimed, and the first worker finds nothing
-    until(lambda: printed.extend(run("-m cqs work signup:app --until-idle")) or printed, 120)
+    wait_until(lambda: printed.extend(run("-m cqs work signup:app --until-idle")) or printed, 120)
     assert printed == ["created team 1 of ada"]
 
 

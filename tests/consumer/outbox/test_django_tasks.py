@@ -6,7 +6,7 @@ import pytest
 
 from tests.compat.server import HERE
 from tests.consumer.helpers import count_messages
-from tests.integration.process import until
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.parametrize("engine", ["sqlite"], indirect=True)]
 
@@ -77,7 +77,7 @@ def test_each_choice_is_used_or_refused(cqs_server, client, start, tmp_path):
         (tmp_path / "ran").unlink()
         return sorted(map(json.loads, lines))
 
-    until(work, 120)
+    wait_until(work, 120)
     assert read() == [
         ["bulk", 3, "default", None, "bulk", "bulk"],
         ["chosen", -7, "très urgent", 2020, "default", "default"],

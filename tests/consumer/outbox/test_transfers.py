@@ -13,9 +13,9 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from tests.consumer.helpers import count_messages
-from tests.integration.process import until
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.waiting import wait_until
 
 TRANSFERS, ORDERS, KILLS_OF_EACH = 10_000, 500, 5
 COMMANDS = {
@@ -77,7 +77,7 @@ def test_each_committed_transfer_takes_effect_once_and_no_other(server, start, s
 
     def await_growth(table):
         goal = min(count(table) + rng.randint(1, 30), len(committed))
-        until(lambda: count(table) >= goal, 120)
+        wait_until(lambda: count(table) >= goal, 120)
 
     def is_done():
         """Dead jobs move between the two queues, so one look at each could miss one."""
@@ -108,7 +108,7 @@ def test_each_committed_transfer_takes_effect_once_and_no_other(server, start, s
             kills[victim] += 1
     assert processes["application"].wait() == 0
     with Client(server.url) as client:
-        until(is_done, 600)
+        wait_until(is_done, 600)
 
     effects, balances = Counter(sql("SELECT text FROM bank_note")), [0] * 17
     print(f"seed {seed}, kills {dict(kills)}, retries {dict(retries)}, idle repeats {effects.pop('repeat', 0)}")

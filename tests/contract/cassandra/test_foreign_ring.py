@@ -17,9 +17,10 @@ from deploy.cluster.jars import IS_VERSION_4, VERSION
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.integration.doctor_case import Told, doctor
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
 from tests.receiver import Receiver
+from tests.waiting import wait_until
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(600)]
 TOO_STRICT = {
@@ -94,7 +95,7 @@ def test_a_check_that_cannot_run_names_the_grant_that_lets_it(ring: Ring, option
 
     ring.administer(grant)
 
-    until(lambda: "commitlog_sync is periodic" in str(examine(options, tmp_path).findings), SECONDS_MAX)
+    wait_until(lambda: "commitlog_sync is periodic" in str(examine(options, tmp_path).findings), SECONDS_MAX)
     tombstones = examine(options, tmp_path).about("tombstones")
     assert [(level, "10,000,000 deletes" in text) for level, text in tombstones] == [("warning", True)] * IS_VERSION_4
 

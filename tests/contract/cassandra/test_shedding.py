@@ -13,7 +13,8 @@ from cqs.store.cassandra.write_batcher import SMALL_IN_FLIGHT_MAX
 from tests.contract.cassandra.home import OnCassandra
 from tests.engine import make_bench
 from tests.needs import needs
-from tests.protocol.world import eventually, make_world
+from tests.protocol.world import make_world
+from tests.waiting import eventually
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -17,15 +17,10 @@ from cqs.store.postgres.term import Term
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
 from tests.drills.link import End, Link
 from tests.needs import needs
+from tests.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 LEASE_MS, TAKEOVER_MS = int(election.LEASE_S * 1_000), int((election.LEASE_S + election.MARGIN_S) * 1_000)
-
-
-async def until(is_so):
-    async with asyncio.timeout(60):
-        while not is_so():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 @pytest.fixture

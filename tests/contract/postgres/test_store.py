@@ -11,6 +11,7 @@ from tests.contract.store.shards_suite import ShardContract
 from tests.contract.store.suite import StoreContract
 from tests.contract.store.topics_suite import TopicContract
 from tests.needs import needs
+from tests.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 
@@ -22,9 +23,7 @@ class TestPostgresStore(
 
 
 async def until_rows(home, table, count):
-    async with asyncio.timeout(60):
-        while home.ask(f"SELECT count(*) FROM {table}") != [(count,)]:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    await until(lambda: home.ask(f"SELECT count(*) FROM {table}") == [(count,)], pause_s=0.02)
 
 
 async def test_the_rows_of_a_purged_and_of_a_deleted_queue_go(home, make):

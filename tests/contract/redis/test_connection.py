@@ -17,11 +17,11 @@ from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.eager import EagerRun
-from tests.engine import until
 from tests.needs import needs
 from tests.proxy import Proxy
 from tests.redis_server import RedisProcess
 from tests.tls import certificate
+from tests.waiting import yield_until
 
 pytestmark = needs("redis-server")
 
@@ -158,7 +158,7 @@ class TestLosses:
         link.give_up("cut by the test")
         EagerRun(request(), asyncio.get_running_loop()).step()
         assert heard == []
-        await until(lambda: len(heard) == 2)
+        await yield_until(lambda: len(heard) == 2)
 
         assert heard == [True, True]
 

@@ -7,7 +7,7 @@ import asyncio
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from tests.contract.redis.world import admin_of
 from tests.engine import Bench
 from tests.needs import needs
 from tests.redis_server import RedisProcess
+from tests.waiting import eventually
 
 pytestmark = needs("redis-server")
 PATIENCE_S = 90
@@ -39,12 +40,6 @@ def server_of(node: Bench, queue: Queue) -> RedisServer:
     server = node.server_of(queue).link
     assert isinstance(server, RedisServer)
     return server
-
-
-async def eventually(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0)
 
 
 async def told(node: Bench, queue: Queue, words: str) -> None:

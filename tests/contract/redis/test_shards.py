@@ -27,6 +27,7 @@ from tests.engine import PATIENCE_S, FailingCache, ended
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on
+from tests.waiting import until
 
 pytestmark = needs("redis-server")
 
@@ -74,12 +75,6 @@ async def count(work):
     with counting() as (calls, scripts):
         await work
     return calls, len(scripts)
-
-
-async def wait_until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 async def test_concurrent_receives_share_a_script_and_no_message(servers):
@@ -146,7 +141,7 @@ async def test_a_long_poll_is_woken_by_a_send_to_any_shard_and_takes_with_one_ca
         queue = await create([a, b], 8)
         for shard in range(8):
             poll = await b.poll(queue)
-            await wait_until(b.engine.waiters.is_idle)
+            await until(b.engine.waiters.is_idle, PATIENCE_S, pause_s=0.001)
 
             with counting() as (calls, _):
                 await a.send(queue, f"m{shard}", producer=key_on(shard, 8))
@@ -184,7 +179,7 @@ async def test_a_receive_takes_from_the_shard_for_which_it_was_woken(servers):
         slow.find_ready = lambda *args: hold(may_look, find_ready(*args))
         a.cache.take = lambda *args: hold(may_take, take(*args))
         second = asyncio.ensure_future(b.poll(queue))
-        await wait_until(lambda: b.engine.waiters.count(queue.uid))
+        await until(lambda: b.engine.waiters.count(queue.uid), PATIENCE_S, pause_s=0.001)
         await b.cache.counts(shard_of(queue))
         a.engine.waiters.ready_shards.add(queue.with_shard(1))
 
@@ -208,7 +203,7 @@ async def test_an_unused_wake_up_is_passed_on_with_one_command(servers):
         leaving, staying = await a.poll(queue), await b.poll(queue)
         a.cache.take = mock.Mock(side_effect=lambda *_: asyncio.Event().wait())
         await a.send(queue, "one", producer=key_on(63, 64))
-        await wait_until(lambda: a.cache.take.called)
+        await until(lambda: a.cache.take.called, PATIENCE_S, pause_s=0.001)
 
         with counting() as (_, scripts):
             leaving.cancel()
@@ -224,11 +219,11 @@ async def test_receives_that_sleep_while_the_layout_grows_are_woken_by_the_new_s
         poll = await a.poll(queue)
         for shard in range(before, 4):
             await b.engine.coherence.filler.fill_for_peek(queue.with_shard(shard))
-        await wait_until(a.engine.waiters.is_idle)
+        await until(a.engine.waiters.is_idle, PATIENCE_S, pause_s=0.001)
 
         await tags.tag(a.engine, queue, {"cqs:shards": "4"})
         b.engine.registry.put(queue := a.engine.registry.get_newest(queue))
-        await wait_until(a.engine.waiters.is_idle)
+        await until(a.engine.waiters.is_idle, PATIENCE_S, pause_s=0.001)
         await b.send(queue, "one", producer=key_on(3, 4))
 
         assert await ended(poll) == ["one"]

@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 
 from cqs.client import Client
-from tests.integration.process import until
 from tests.receiver import HANG, HANG_UP, Receiver
 from tests.sdk.behaviour.talk import arn, bodies, receive_all, receive_one, refused
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -74,7 +74,7 @@ def test_a_receiver_gets_only_what_is_published_after_it_has_confirmed(sns, new_
     subscription = sns.subscribe(**wanted, ReturnSubscriptionArn=True)["SubscriptionArn"]
     sns.publish(TopicArn=topic, Message="too early")
 
-    until(lambda: len(receiver.confirmations) == 2)
+    wait_until(lambda: len(receiver.confirmations) == 2)
     asked, members = receiver.confirmations[0], json.loads(receiver.confirmations[0].body)
     verify(members)
     assert (members["Type"], members["TopicArn"], asked.path) == ("SubscriptionConfirmation", topic, "/hook?a=%2F&b")
@@ -201,7 +201,7 @@ def test_what_a_receiver_does_not_take_is_a_dead_letter_and_can_be_posted_again(
     assert [(one.path, one.body) for one in receiver.calls] == [("/", letter["Body"])] * count
     assert "MessageAttributes" not in letter
     receiver.answer = lambda path: 200
-    until(lambda: call("RedriveSubscription", SubscriptionArn=subscription, DeadLetters=True)["Sent"])
+    wait_until(lambda: call("RedriveSubscription", SubscriptionArn=subscription, DeadLetters=True)["Sent"])
     first, *_, again = receiver.wait_for("/", count + 1)
     assert (again.body, again.headers.items()) == (first.body, first.headers.items())
 
@@ -214,7 +214,7 @@ def test_without_a_dead_letter_queue_the_copy_is_kept_and_the_failure_is_shown(s
     sns.publish(TopicArn=topic, Message=TEXT)
 
     reason = "The receiver answered with status 500."
-    until(
+    wait_until(
         lambda: call("PeekKeptCopies", **own)["Kept"] and call("PeekKeptCopies", **own)["Problem"] == f"fails: {reason}"
     )
     assert [
@@ -236,7 +236,7 @@ def test_without_a_dead_letter_queue_the_copy_is_kept_and_the_failure_is_shown(s
             labels = f'outcome="{outcome}",topic="{topic.rpartition(":")[2]}"}} '
             return float(answer.read().decode().partition(labels)[2].split()[0])
 
-    until(lambda: [count(one) for one in ("queued", "retried", "kept", "delivered")] == [1, 1, 1, 1])
+    wait_until(lambda: [count(one) for one in ("queued", "retried", "kept", "delivered")] == [1, 1, 1, 1])
 
 
 def test_a_receiver_that_hangs_holds_up_neither_publishes_nor_another_receiver(sns, new_topic, receiver):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -16,6 +15,7 @@ import pytest
 
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -67,27 +67,24 @@ def test_two_workers_share_the_tasks_run_each_once_and_the_late_one_not_too_earl
     runs.touch()
     sqs.create_queue(QueueName=LATE, Attributes={"VisibilityTimeout": str(LATE_VISIBILITY_S)})
     environment = os.environ | {"CQS_TEST_BROKER": f"127.0.0.1:{server.port}", "CQS_TEST_RUNS": str(runs)}
+
+    def read_logs() -> str:
+        return "\n".join(path.read_text()[-2_000:] for path in tmp_path.glob("*.log"))
+
     with workers(python, environment, tmp_path):
-        until(lambda: all("ready." in path.read_text() for path in tmp_path.glob("*.log")))
+        wait_until(lambda: all("ready." in path.read_text() for path in tmp_path.glob("*.log")), DONE_S_MAX, read_logs)
         command = [str(python), "celery_app.py", str(COUNT), str(ETA_S)]
         produced = subprocess.run(command, cwd=_HERE, env=environment, capture_output=True, text=True, timeout=90)
         assert produced.returncode == 0, produced.stderr
-        until(lambda: is_done(runs) and not in_queues(sqs))
+        wait_until(lambda: is_done(runs) and not in_queues(sqs), DONE_S_MAX, read_logs, pause_s=0.2)
         left = in_queues(sqs)
-    logs = "\n".join(path.read_text()[-2_000:] for path in tmp_path.glob("*.log"))
+    logs = read_logs()
     counted = Counter(line for line in lines(runs) if line.startswith("count"))
     assert counted == Counter(f"count {number}" for number in range(COUNT)), logs
     assert len({line for line in lines(runs) if line.startswith("worker")}) == 2, logs
     late_s = [float(line.split()[1]) for line in lines(runs) if line.startswith("late")]
     assert late_s and min(late_s) >= -0.05, logs
     assert left == 0, logs
-
-
-def until(is_so: Callable[[], bool]) -> None:
-    """Waits until the condition holds, for at most DONE_S_MAX."""
-    give_up_s = time.monotonic() + DONE_S_MAX
-    while time.monotonic() < give_up_s and not is_so():
-        time.sleep(0.2)
 
 
 def lines(runs: Path) -> list[str]:

@@ -14,11 +14,12 @@ from typing import Any
 
 import pytest
 
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import JAVA_PROGRAM, ROOT, go_program, java_class_path, node_folder, pointed_at
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -136,7 +137,7 @@ def test_celery_runs_the_task_for_now_and_the_late_one(server: ServerProcess, tm
         worker = subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT, env=pointed_at(server.url))
     try:
         assert ran(server, celery_python(), EXAMPLES / "celery_app.py") == []
-        until(lambda: log.read_text().count("hello, ") == 2 or worker.poll() is not None, RUN_S_MAX)
+        wait_until(lambda: log.read_text().count("hello, ") == 2 or worker.poll() is not None, RUN_S_MAX)
     finally:
         worker.terminate()
         worker.wait(RUN_S_MAX)

@@ -20,13 +20,13 @@ from spark_jobs.checks.verdict import State, decide_verdict
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 from spark_jobs.report import write_report
-from tests.engine import until
 from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.unit.journal.publishing import Publishing, arn_of
 from tests.unit.service.moves.dead_letters import bury
 from tests.unit.service.topics.publishing import create_topic, recover
 from tests.unit.service.webhooks.posting import Calls, add_webhook, find_backlog, settle
+from tests.waiting import yield_until
 
 POOL = {"cqs:pool": "true"}
 KEYED = {"attributes": (Attribute("cqs.key", "String", b"k"),)}
@@ -202,7 +202,7 @@ async def post(run):
     await run.publish("news")
     run.queues |= {one.endpoint: find_backlog(bench, topic, one) for one in webhooks}
     async with calls.sending(*[run.queues[one.endpoint] for one in webhooks]):
-        await until(lambda: len(calls) == 3)
+        await yield_until(lambda: len(calls) == 3)
         await settle()
     await run.drain()
 

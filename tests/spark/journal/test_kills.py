@@ -20,11 +20,11 @@ from spark_jobs.checks.verdict import State, format_verdict_line
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores.sqlite import read_sqlite
-from tests.integration.process import until
 from tests.integration.test_journal_recorder import recorders_of
 from tests.processes import hurry, is_stopped, runs
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal.bench import lines_of
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -80,9 +80,9 @@ def recorder_that_hears_no_more(server: ServerProcess) -> int:
     acknowledged meanwhile is not: a frame of the buffer is passed on only when it is full."""
     [recorder] = recorders_of(server)
     send(server, BEFORE)
-    until(lambda: len(addresses(journal_of(server), EventName.SENT)) == BEFORE, WRITTEN_S_MAX)
+    wait_until(lambda: len(addresses(journal_of(server), EventName.SENT)) == BEFORE, WRITTEN_S_MAX)
     os.kill(recorder, signal.SIGSTOP)
-    until(lambda: is_stopped(recorder))
+    wait_until(lambda: is_stopped(recorder))
     send(server, UNHEARD)
     return recorder
 
@@ -115,7 +115,7 @@ def check(found: Audit, lines: list[Line], kinds: set[GapKind]) -> None:
 def test_killed_recorder_proves_nothing(spark: SparkSession, tmp_path: Path, server: ServerProcess) -> None:
     killed = recorder_that_hears_no_more(server)
     os.kill(killed, signal.SIGKILL)
-    until(lambda: any(hurry(pid) for pid in recorders_of(server) if pid != killed))
+    wait_until(lambda: any(hurry(pid) for pid in recorders_of(server) if pid != killed))
     assert drain(server) == BEFORE + UNHEARD
     assert server.stop() == 0
 
@@ -134,7 +134,7 @@ def test_killed_server_proves_nothing(spark: SparkSession, tmp_path: Path, serve
     recorder = recorder_that_hears_no_more(server)
     server.kill()
     os.kill(recorder, signal.SIGKILL)
-    until(lambda: not runs(recorder))
+    wait_until(lambda: not runs(recorder))
     server.start()
     assert drain(server) == BEFORE + UNHEARD
     assert server.stop() == 0

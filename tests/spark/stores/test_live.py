@@ -18,9 +18,9 @@ from spark_jobs.audit import Audit
 from spark_jobs.checks.verdict import State
 from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores import live
-from tests.integration.process import until
 from tests.s3_server import serve_s3
 from tests.sdk.server_process import ServerProcess
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -82,7 +82,7 @@ def test_server_is_audited_while_it_serves(spark: SparkSession, tmp_path: Path, 
     waiting = [name for _ in range(WAITING // 10) for name in _send(client, url, 10)]
     with load(server) as done:
         begun_ms, before = live.now_ms(), done[0]
-        until(lambda: done[0] > before and live.now_ms() - begun_ms > 2 * MARGIN_MS)
+        wait_until(lambda: done[0] > before and live.now_ms() - begun_ms > 2 * MARGIN_MS)
 
         sound = audited(spark, tmp_path, "--since", "1h")
 
@@ -113,7 +113,7 @@ def test_audit_of_a_bucket_waits_for_the_uploads(
             with closing(LossyClient(server.url, "c", random.Random(2))) as client:
                 _send(client, client.create_queue("waiting", 30), 10)
             sent_ms = live.now_ms()
-            until(lambda: live.now_ms() > sent_ms + MARGIN_MS)
+            wait_until(lambda: live.now_ms() > sent_ms + MARGIN_MS)
             given = ["s3://journal", f"--data-dir={data}", f"--output={tmp_path / 'audit'}", "--since=1h"]
 
             found = run_audit(spark, _arguments([*given, f"--margin-ms={MARGIN_MS}"]))

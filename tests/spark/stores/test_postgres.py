@@ -28,13 +28,14 @@ from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores import live, postgres
 from spark_jobs.stores.postgres import Schema, read_batches, read_postgres
 from tests.contract.postgres.home import PostgresHome
-from tests.integration.process import serving, until
+from tests.integration.process import serving
 from tests.needs import needs
 from tests.patching import replace_in
 from tests.postgres_server import create_database, run_postgres
 from tests.spark import planted
 from tests.spark.stores.test_reconcile import SEED, audited, check
 from tests.tls import certificate
+from tests.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 MARGIN_MS = 2_000
@@ -161,7 +162,7 @@ def test_pair_is_audited_through_a_hand_over_and_a_kill(spark, host, tmp_path):
         return stack.enter_context(serving(*flags))
 
     def take_over(server):
-        until(lambda: server.get("/ready")[0] == 200)
+        wait_until(lambda: server.get("/ready")[0] == 200)
         return work(server)
 
     def audit(*options):
@@ -171,7 +172,7 @@ def test_pair_is_audited_through_a_hand_over_and_a_kill(spark, host, tmp_path):
 
     def wait_out_margin():
         at_ms = live.now_ms()
-        until(lambda: live.now_ms() > at_ms + MARGIN_MS)
+        wait_until(lambda: live.now_ms() > at_ms + MARGIN_MS)
 
     def list_findings(found):
         return [(row["kind"], row["address"]) for row in found.tables["findings"] if row["kind"] not in WAITING]
@@ -191,7 +192,7 @@ def test_pair_is_audited_through_a_hand_over_and_a_kill(spark, host, tmp_path):
         b.process.kill()
         b = start("b")
         since_ms = live.now_ms() // 1_000 * 1_000 + 1_000
-        until(lambda: live.now_ms() > since_ms)
+        wait_until(lambda: live.now_ms() > since_ms)
         last = take_over(a)
         wait_out_margin()
         found = audit("--since", format_utc(since_ms))

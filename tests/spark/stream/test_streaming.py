@@ -21,11 +21,11 @@ from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from tests.integration.process import until
 from tests.needs import needs
 from tests.processes import children_of, runs
 from tests.spark.golden import Golden
 from tests.spark.streams import run
+from tests.waiting import wait_until
 
 
 @pytest.mark.extended
@@ -146,11 +146,13 @@ def test_stream_that_was_ended_goes_on_where_it_was(
     with told.open("w") as errors:
         stream = subprocess.Popen(command, stderr=errors)
     try:
-        until(lambda: (output / "checkpoint" / "commits" / "0").exists() or stream.poll() is not None, within_s=300)
+        wait_until(
+            lambda: (output / "checkpoint" / "commits" / "0").exists() or stream.poll() is not None, within_s=300
+        )
         machine = children_of(stream.pid)
         stream.send_signal(number)
         assert stream.wait(150) == (143 if number == signal.SIGTERM else -number)
-        until(lambda: not any(map(runs, machine)), within_s=120)
+        wait_until(lambda: not any(map(runs, machine)), within_s=120)
     finally:
         stream.kill()
     assert ("continues from here" in told.read_text()) == (number == signal.SIGTERM)

@@ -28,8 +28,9 @@ from cqs.errors import ConfigError
 from cqs.node import drain
 from tests.cluster import Town
 from tests.patching import replace_in
-from tests.protocol.world import World, eventually, headers_of, json_request, make_world
+from tests.protocol.world import World, headers_of, json_request, make_world
 from tests.unit.client.scripted import ScriptedServer, hang_up
+from tests.waiting import eventually
 
 URL = "http://q/000000000000/orders"
 FIFO_URL = f"{URL}.fifo"

@@ -16,8 +16,9 @@ from cqs.node import heartbeat
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.cluster import Town, configure
-from tests.engine import _slowly, until
+from tests.engine import _slowly
 from tests.protocol.world import json_request
+from tests.waiting import yield_until
 
 KINDS = {
     "memory": {"has_redis": False},
@@ -185,7 +186,7 @@ async def test_a_waiting_receive_ends_when_heartbeats_fail(town):
     a = await town.node("a", has_redis=False)
     queue = await a.create("orders")
     poll = asyncio.create_task(receive(a.engine, queue, ReceiveRequest(1, wait_ms=20_000), lambda: True))
-    await until(lambda: len(a.engine.waiters) == 1)
+    await yield_until(lambda: len(a.engine.waiters) == 1)
 
     async def refuse(*_):
         raise StoreUnavailable("cut off")
@@ -195,7 +196,7 @@ async def test_a_waiting_receive_ends_when_heartbeats_fail(town):
     with pytest.raises(StoreUnavailable):
         await town.beat()
 
-    await until(poll.done)
+    await yield_until(poll.done)
     assert isinstance(poll.exception(), ServiceUnavailable)
 
 

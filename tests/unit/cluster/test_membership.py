@@ -18,8 +18,9 @@ from cqs.service.moves import tasks as move_tasks
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import MoveStatus
 from tests.cluster import Town
-from tests.engine import Bench, until
+from tests.engine import Bench
 from tests.unit.service.moves.dead_letters import with_dead_letters
+from tests.waiting import yield_until
 
 
 def put_clock(town: Town, bench: Bench, ahead_ms: int) -> None:
@@ -205,7 +206,7 @@ async def test_a_move_task_of_one_node_is_carried_out_by_the_leader_and_seen_by_
     assert b.engine.moves.active()
     runners = [asyncio.create_task(move_runner.run(node.engine)) for node in (a, b)]
     await town.beat()
-    await until(lambda: a.engine.moves.get(handle) is not None and not a.engine.moves.active())
+    await yield_until(lambda: a.engine.moves.get(handle) is not None and not a.engine.moves.active())
 
     listed = await move_tasks.listed(b.engine, dead.arn, 1)
     assert [(task.status, task.moved) for task in listed] == [(MoveStatus.COMPLETED, 2)]

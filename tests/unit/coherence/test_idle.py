@@ -23,7 +23,8 @@ from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from tests.cache_servers import MemoryConnector
 from tests.cluster import PLACE, configure
-from tests.engine import ACCOUNT, BODY_BUDGET_BYTES, Bench, FailingCache, make_bench, until
+from tests.engine import ACCOUNT, BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
+from tests.waiting import yield_until
 
 KINDS = pytest.mark.parametrize("name", ["orders", "orders.fifo", "pool"])
 
@@ -107,7 +108,7 @@ async def test_long_poll_on_an_idle_queue_gets_its_first_message(name: str) -> N
     bench = await make_bench()
     queue = await create(bench, name)
     poll = asyncio.create_task(receive(bench.engine, queue, ReceiveRequest(1, wait_ms=20_000), lambda: True))
-    await until(lambda: bench.engine.waiters.asleep(queue.uid) == 1)
+    await yield_until(lambda: bench.engine.waiters.asleep(queue.uid) == 1)
 
     await bench.send(queue, "one")
 

@@ -27,7 +27,8 @@ from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
 from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import ACCOUNT, make_bench, sleeping, until
+from tests.engine import ACCOUNT, make_bench, sleeping
+from tests.waiting import yield_until
 
 ORDERS = QueueName(ACCOUNT, "orders")
 
@@ -102,7 +103,7 @@ async def test_deletion_ends_the_long_polls_of_other_nodes() -> None:
     queue = await a.create("orders")
     await town.beat()
     poll = asyncio.create_task(receive(b.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: b.engine.waiters.count(queue.uid) == 1)
+    await yield_until(lambda: b.engine.waiters.count(queue.uid) == 1)
 
     await queues.delete(a.engine, queue)
     await town.beat()

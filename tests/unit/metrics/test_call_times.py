@@ -19,8 +19,9 @@ from cqs.queue import Queue
 from cqs.service import delete, poll, receive, send
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest
-from tests.engine import Bench, until
+from tests.engine import Bench
 from tests.protocol.measured import measured_bench
+from tests.waiting import yield_until
 
 MS = 1_000_000
 TOOK_NS = 3 * MS
@@ -160,7 +161,7 @@ async def test_the_wait_of_a_long_poll_is_not_the_servers_time(stopwatch: Stopwa
     queue = await bench.create("orders")
     request = ReceiveRequest(1, None, wait_ms=20_000)
     waiting = asyncio.create_task(receive.receive(bench.engine, queue, request, lambda: True))
-    await until(lambda: bench.engine.waiters.asleep(queue.uid) == 1)
+    await yield_until(lambda: bench.engine.waiters.asleep(queue.uid) == 1)
 
     stopwatch.now_ns += 15_000 * MS
     await bench.send(queue, "one")

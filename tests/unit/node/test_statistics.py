@@ -18,8 +18,9 @@ from cqs.node.statistics import PASS_S_MAX, Sampler
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import Town, two_datacenters
-from tests.engine import Bench, until
+from tests.engine import Bench
 from tests.protocol.measured import measured_bench
+from tests.waiting import yield_until
 
 
 def last(ring: Ring, bench: Bench) -> dict[str, float | None]:
@@ -178,7 +179,7 @@ async def test_sampler_runs_beside_the_server_and_measures_the_loop(monkeypatch:
     await bench.create("orders")
     running = asyncio.create_task(statistics.run(bench.engine))
 
-    await until(lambda: bench.engine.metrics.loop_lag.count > 3 and len(bench.engine.metrics.depths) == 1)
+    await yield_until(lambda: bench.engine.metrics.loop_lag.count > 3 and len(bench.engine.metrics.depths) == 1)
     running.cancel()
     await asyncio.wait([running])
 

@@ -6,7 +6,8 @@ import pytest
 
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 
 @pytest.mark.parametrize("others", [0, 1_500])
@@ -51,10 +52,10 @@ async def test_what_a_receive_reveals_and_leaves_wakes_one_that_waits():
     for group in "ab":
         await bench.send(queue, group, group=group)
     waiting = asyncio.create_task(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: queue.uid in bench.engine.waiters.queues() and bench.engine.waiters.is_idle())
+    await yield_until(lambda: queue.uid in bench.engine.waiters.queues() and bench.engine.waiters.is_idle())
     bench.clock.advance_ms(1_000)
 
     assert len(await bench.receive(queue, 1)) == 1
 
-    await until(waiting.done)
+    await yield_until(waiting.done)
     assert [one.message.body for one in waiting.result()] == ["b"]

@@ -10,7 +10,8 @@ from cqs.service import receive
 from cqs.service.delete import delete
 from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 GIVE_UP_S = 60
 
@@ -27,7 +28,7 @@ async def test_a_waiting_poll_gets_a_message_once_a_delete_makes_room(
     (first,) = await bench.receive(queue)
     request = ReceiveRequest(wait_ms=3_600_000)
     poll = asyncio.create_task(receive.receive(bench.engine, queue, request, lambda: True))
-    await until(lambda: bench.engine.waiters.count(queue.uid) == 1)
+    await yield_until(lambda: bench.engine.waiters.count(queue.uid) == 1)
 
     await delete(bench.engine, queue, first.handle)
 

@@ -22,7 +22,8 @@ from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import Town
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 LAX = Tuning(is_purge_wait_on=False)
 
@@ -186,7 +187,7 @@ async def test_delete_ends_waiting_receives() -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
     poll = asyncio.create_task(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: bench.engine.waiters.count(queue.uid) == 1)
+    await yield_until(lambda: bench.engine.waiters.count(queue.uid) == 1)
 
     await queues.delete(bench.engine, queue)
 

@@ -9,8 +9,9 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
-from tests.engine import ACCOUNT, make_bench, until
+from tests.engine import ACCOUNT, make_bench
 from tests.unit.service.moves.dead_letters import newest, one_pair, running
+from tests.waiting import yield_until
 
 ORDERS = QueueName(ACCOUNT, "orders")
 LOST = OutcomeUnknown("lost answer")
@@ -54,7 +55,7 @@ async def test_task_that_the_store_has_is_carried_out_now(is_read: bool) -> None
 
     assert len(await move_tasks.listed(bench.engine, dead.arn, 10)) == 1
     async with running(bench):
-        await until(lambda: newest(bench, dead).moved == 1)
+        await yield_until(lambda: newest(bench, dead).moved == 1)
     assert await bench.bodies(orders) == ["one"]
 
 

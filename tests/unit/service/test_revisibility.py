@@ -15,7 +15,8 @@ from cqs.errors import CacheUnavailable
 from cqs.service.revisibility import PAUSE_MAX_MS, PAUSE_MIN_MS, STAND_IN_MS, TURN_MS, run, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
-from tests.engine import make_bench, sleeping, until
+from tests.engine import make_bench, sleeping
+from tests.waiting import yield_until
 
 STEPS_AWAY = 100
 
@@ -107,7 +108,7 @@ async def run_workers(town, names, duration_ms, early_ms=0, meanwhile=None):
         watch(cache, polls[name])
     with mock.patch.object(clock, "sleep", sleep):
         workers = [asyncio.create_task(run(town.nodes[name].engine)) for name in names]
-        await until(lambda: len(timers) == len(workers))
+        await yield_until(lambda: len(timers) == len(workers))
         for times in polls.values():
             times.clear()
         if meanwhile:
@@ -115,7 +116,7 @@ async def run_workers(town, names, duration_ms, early_ms=0, meanwhile=None):
         while timers[first := min(timers, key=timers.get)] <= end_ms:
             clock.advance_ms(timers.pop(first) - clock.now_ms())
             first.set_result(None)
-            await until(lambda: len(timers) == len(workers))
+            await yield_until(lambda: len(timers) == len(workers))
         for worker in workers:
             worker.cancel()
         await asyncio.gather(*workers, return_exceptions=True)

@@ -22,6 +22,7 @@ from cqs.store.postgres.password import PasswordCommand, PasswordFile
 from cqs.store.postgres.url import parse
 from cqs.util.child_process import build_environment
 from cqs.util.descendants import read_processes
+from tests.waiting import until
 
 WITH_CHILD = "sleep 600 & echo $$ $! > pids.new; mv pids.new pids"
 
@@ -42,12 +43,6 @@ async def refuse(source):
     assert "hush" not in "".join(traceback.format_exception(refusal.value))
     assert refusal.value.__cause__ is None
     return str(refusal.value)
-
-
-async def until(is_so):
-    async with asyncio.timeout(30):
-        while not is_so():  # noqa: ASYNC110 (another process makes it so)
-            await asyncio.sleep(0.01)
 
 
 def list_living(folder):
@@ -118,13 +113,13 @@ async def test_a_late_command_is_killed_with_its_children(folder, monkeypatch):
     monkeypatch.setattr(password, "READ_S", 1)
 
     assert "had not ended after 1 s" in await refuse(build(f"echo hush; {WITH_CHILD}; wait"))
-    await until(lambda: not list_living(folder))
+    await until(lambda: not list_living(folder), 30)
 
 
 async def test_a_command_is_killed_when_its_last_reader_is_cancelled(folder):
     source = build(f"test -e pids && echo again && exit; {WITH_CHILD}; wait")
     first, last = (asyncio.create_task(source.read("h", 1)) for _ in range(2))
-    await until((folder / "pids").exists)
+    await until((folder / "pids").exists, 30)
 
     first.cancel()
     await asyncio.wait([first])
@@ -134,7 +129,7 @@ async def test_a_command_is_killed_when_its_last_reader_is_cancelled(folder):
 
     assert await following == "again"
     await asyncio.wait([last])
-    await until(lambda: not list_living(folder))
+    await until(lambda: not list_living(folder), 30)
     assert first.cancelled() and last.cancelled()
 
 

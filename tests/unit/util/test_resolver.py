@@ -13,6 +13,7 @@ from cqs.util import resolver as module
 from cqs.util.resolver import Resolver, Unresolved, connect_first
 from tests.patching import replace_in
 from tests.tls import certificate
+from tests.waiting import until
 
 OLD, NEW = "127.0.0.2", "127.0.0.3"
 DOWN, DENIED = socket.gaierror(socket.EAI_AGAIN, "Try again"), socket.gaierror(socket.EAI_NONAME, "Unknown")
@@ -43,12 +44,6 @@ def dns(monkeypatch):
 @pytest.fixture
 def resolver(dns):
     return Resolver(SystemClock())
-
-
-async def until(is_done):
-    async with asyncio.timeout(30):
-        while not is_done():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 async def test_an_address_is_not_looked_up(dns, resolver):
@@ -83,7 +78,7 @@ async def test_a_look_up_that_hangs_holds_nobody_and_takes_one_thread(dns, resol
     dns.answering.clear()
 
     assert {await resolver.resolve("db") for _ in range(500)} == {(OLD,)}
-    await until(lambda: dns.asked == ["db", "db"])
+    await until(lambda: dns.asked == ["db", "db"], 30)
 
 
 async def test_a_first_look_up_outlasts_callers_that_leave(dns, resolver):
@@ -107,9 +102,9 @@ async def test_only_names_in_use_are_refreshed_and_reported(dns, resolver, monke
         await resolver.resolve("former")
     with capture_logs() as logs:
         running = asyncio.create_task(resolver.run())
-        await until(lambda: dns.asked.count("replica") > 3)
+        await until(lambda: dns.asked.count("replica") > 3, 30)
         dns.answer = NEW
-        await until(lambda: not resolver.list_failures())
+        await until(lambda: not resolver.list_failures(), 30)
         running.cancel()
 
     assert [one["host"] for one in logs if one["event"] == "name_unresolved"] == ["replica"]

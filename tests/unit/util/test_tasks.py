@@ -11,7 +11,8 @@ from cqs.errors import StoreUnavailable
 from cqs.sharding.shard import shard_of
 from cqs.util import tasks as background_module
 from cqs.util.tasks import TURNS_AT_ONCE, Background
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 
 class Works:
@@ -44,15 +45,15 @@ async def test_a_few_run_at_a_time_and_the_others_in_their_turn() -> None:
     background, works = Background(), Works()
     for name in NAMES * 2:
         background.start_in_turn(name, works.make(name))
-    await until(lambda: works.running == NAMES[:TURNS_AT_ONCE])
+    await yield_until(lambda: works.running == NAMES[:TURNS_AT_ONCE])
 
     works.end(NAMES[1])
-    await until(lambda: NAMES[TURNS_AT_ONCE] in works.running)
+    await yield_until(lambda: NAMES[TURNS_AT_ONCE] in works.running)
     for name in [NAMES[0], *NAMES[2:TURNS_AT_ONCE]]:
         works.end(name)
-    await until(lambda: works.running == NAMES[TURNS_AT_ONCE:])
+    await yield_until(lambda: works.running == NAMES[TURNS_AT_ONCE:])
     background.start_in_turn(NAMES[0], works.make(NAMES[0]))
-    await until(lambda: NAMES[0] in works.running)
+    await yield_until(lambda: NAMES[0] in works.running)
 
     for name in list(works.running):
         works.end(name)
@@ -64,7 +65,7 @@ async def test_what_waits_for_its_turn_holds_no_stop_up() -> None:
     background, works = Background(), Works()
     for name in NAMES:
         background.start_in_turn(name, works.make(name))
-    await until(lambda: len(works.running) == TURNS_AT_ONCE)
+    await yield_until(lambda: len(works.running) == TURNS_AT_ONCE)
     for name in list(works.running):
         works.end(name)
 
@@ -77,7 +78,7 @@ async def test_work_that_never_ends_is_not_waited_for_for_ever(monkeypatch: pyte
     monkeypatch.setattr(background_module, "DRAIN_S_MAX", 0.0)
     background, works = Background(), Works()
     background.start_in_turn("hanging", works.make("hanging"))
-    await until(lambda: works.running == ["hanging"])
+    await yield_until(lambda: works.running == ["hanging"])
 
     await background.drain()
 
@@ -92,7 +93,7 @@ async def test_no_more_is_begun_that_somebody_waits_for_when_much_of_it_goes_on(
 
     for name in ("first", "second", "third"):
         assert not await background.wait_for(name, works.make(name)(), 0.0)
-    await until(lambda: works.running == ["first", "second"])
+    await yield_until(lambda: works.running == ["first", "second"])
 
     for name in list(works.running):
         works.end(name)
@@ -120,7 +121,7 @@ async def test_a_cache_that_lost_all_queues_is_filled_a_few_at_a_time() -> None:
     bench.store.scan = watched  # type: ignore[method-assign, assignment]
     for queue in queues:
         await bench.receive(queue)
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
     assert most == TURNS_AT_ONCE
     assert [(await bench.counts(queue)).in_flight for queue in queues] == [1] * len(queues)

@@ -33,10 +33,10 @@ from cqs.errors import (
 from cqs.identity import Caller, Circumstances, Role
 from cqs.queue import Queue
 from cqs.service import queues
-from tests.engine import until
 from tests.unit.api.auth.sigv4_requests import Raw, edited, replaced
 from tests.unit.api.signed_world import URL, SignedWorld, make_signed_world, members, request_of, said
 from tests.unit.auth.auth_node import OURS, THEIRS, make_auth_node
+from tests.waiting import yield_until
 
 PROXIES = [ip_network("10.0.0.0/8"), ip_network("fd00::/8")]
 
@@ -390,7 +390,7 @@ async def test_a_store_that_hangs_is_not_waited_for(looks: Looks, monkeypatch: p
     assert said(await looks.call())[:2] == UNAVAILABLE
 
     looking = asyncio.create_task(looks.world.auth.credentials.refresh())
-    await until(lambda: looks.asked == 2)
+    await yield_until(lambda: looks.asked == 2)
     looks.pause()
     monkeypatch.setattr(credentials, "CATCH_UP_S_MAX", 600.0)
     assert said(await looks.call())[:2] == UNAVAILABLE
@@ -401,7 +401,7 @@ async def test_a_store_that_hangs_is_not_waited_for(looks: Looks, monkeypatch: p
 
 async def waiting(world: SignedWorld, user: str = "alice") -> asyncio.Task[Reply]:
     call = asyncio.create_task(world.call(user, "ReceiveMessage", QueueUrl=URL, WaitTimeSeconds=20))
-    await until(lambda: len(world.bench.engine.waiters) == 1)
+    await yield_until(lambda: len(world.bench.engine.waiters) == 1)
     return call
 
 

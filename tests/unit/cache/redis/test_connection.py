@@ -11,7 +11,7 @@ import pytest
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.replies import PROTECTED
 from cqs.cache.redis.url import Address
-from tests.engine import until
+from tests.waiting import yield_until
 
 DENIED = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set.\r\n"
 
@@ -27,7 +27,7 @@ async def reason_of(path: Path, first: bytes, *, is_early: bool) -> str:
 
     async def greet(send: Send) -> None:
         if is_early:
-            await until(lambda: link.losses > 0)
+            await yield_until(lambda: link.losses > 0)
         await send(b"PING")
 
     server = await asyncio.start_unix_server(refuse, path)

@@ -24,7 +24,8 @@ from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 WINDOW = 20
 BODIES = list(map(str, range(10 * WINDOW)))
@@ -41,7 +42,7 @@ async def bench():
 
 async def settle(bench):
     await revisibility.step(bench.engine)
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
 
 async def count_cached(bench, queue):

@@ -19,7 +19,8 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Stored
 from cqs.store.memory import MemoryStore
 from tests.cluster import PLACE, two_nodes, waits_for_marks
-from tests.engine import Bench, until
+from tests.engine import Bench
+from tests.waiting import yield_until
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +38,7 @@ async def test_a_put_that_is_lost_holds_back_what_is_sent_later_through_another_
     town.cache.fail("put", CacheUnavailable("lost"))
     await town.beat()
     sending = asyncio.create_task(say(a, queue, "7"))
-    await until(lambda: bool(town.shared.marks))
+    await yield_until(lambda: bool(town.shared.marks))
     town.clock.advance_ms(1_000)
     await town.beat()
     assert await b.bodies(queue) == []
@@ -183,7 +184,7 @@ async def test_a_cut_off_nodes_mark_ends_when_another_node_has_put_what_it_sent(
     town, a, b, queue = await two_nodes("orders.fifo")
     town.cut(PLACE, "a", is_known=False)
     sending = asyncio.create_task(say(a, queue, "7"))
-    await until(lambda: bool(town.shared.marks))
+    await yield_until(lambda: bool(town.shared.marks))
     town.lost["a"].append(PLACE)
     await town.beat("a", "b")
     assert await b.bodies(queue) == []
@@ -298,7 +299,7 @@ async def test_a_receive_that_loses_the_cache_leaves_no_group_locked(monkeypatch
     assert await a.bodies(queue) == []
 
     may_end.set()
-    await until(lambda: not any(one.engine.coherence.filler.background.is_busy for one in (a, b)))
+    await yield_until(lambda: not any(one.engine.coherence.filler.background.is_busy for one in (a, b)))
 
     assert [(one.message.body, one.received.receive_count) for one in await b.receive(queue)] == [("7", 1), ("8", 1)]
 

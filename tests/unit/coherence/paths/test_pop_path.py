@@ -18,7 +18,8 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
 from tests.cluster import PLACE, Town, two_datacenters, two_nodes
-from tests.engine import make_bench, no_pause, sleeping, until
+from tests.engine import make_bench, no_pause, sleeping
+from tests.waiting import yield_until
 
 SINGLE = {"cqs:delivery": "single"}
 POP = receive.ReceiveRequest(10, wait_ms=0, is_pop=True)
@@ -42,7 +43,7 @@ async def start_pop(bench, queue, backend, call, count_max=10):
 
     setattr(backend, call, held)
     task = asyncio.create_task(pop(bench, queue, count_max))
-    await until(lambda: bool(reached))
+    await yield_until(lambda: bool(reached))
 
     async def finish():
         gate.set()
@@ -316,7 +317,7 @@ async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stal
     await town.set_state("x", ServerState.REMOVED)
     beat = asyncio.create_task(town.beat())
 
-    await (beat if is_stalled else until(lambda: a.router._changes > 0))
+    await (beat if is_stalled else yield_until(lambda: a.router._changes > 0))
 
     assert await finish() == bodies
     await beat

@@ -18,8 +18,9 @@ from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import LEASE_MS, NO_QUEUE, step
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
 from tests.cluster import Town
-from tests.engine import ACCOUNT, Bench, no_pause, sleeping, until
+from tests.engine import ACCOUNT, Bench, no_pause, sleeping
 from tests.unit.service.moves.dead_letters import carry_out, running, with_dead_letters
+from tests.waiting import yield_until
 
 DEAD = QueueName(ACCOUNT, "dead")
 
@@ -150,7 +151,7 @@ async def test_a_task_that_was_cancelled_ends_while_the_cache_of_its_source_is_a
     town.cache.cut()
     async with running(a):
         await move_tasks.cancel(a.engine, handle)
-        await until(lambda: not a.engine.moves.active())
+        await yield_until(lambda: not a.engine.moves.active())
 
     assert [task.status for task in await move_tasks.listed(a.engine, dead.arn, 10)] == [MoveStatus.CANCELLED]
 
@@ -197,7 +198,7 @@ async def test_what_a_mover_that_was_killed_had_taken_is_moved_before_the_task_e
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
     await kill_mover(town, a, handle, "cqs.coherence.paths.transfer.Transfer._read_contents", monkeypatch)
     async with running(b):
-        await until(lambda: b.engine.moves.is_loaded)
+        await yield_until(lambda: b.engine.moves.is_loaded)
         while b.engine.moves.active():
             await town.beat()
             await asyncio.sleep(0)
@@ -240,7 +241,7 @@ async def test_a_dead_letter_stays_when_its_queue_is_purged_or_deleted_after_it_
     frozen = Frozen(town, a, dead, is_purged=is_purged)
 
     await b.receive(orders)
-    await until(lambda: not b.engine.background.is_busy)
+    await yield_until(lambda: not b.engine.background.is_busy)
 
     assert frozen.is_over
     assert [message.body for message in await b.stored(orders)] == ["one"]

@@ -20,8 +20,9 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
 from tests.cluster import two_nodes
-from tests.engine import Bench, make_bench, until
+from tests.engine import Bench, make_bench
 from tests.unit.service.moves.dead_letters import one_pair
+from tests.waiting import yield_until
 
 
 async def test_messages_are_received_while_the_cache_is_cut_off() -> None:
@@ -208,7 +209,7 @@ async def test_one_fill_runs_at_a_time() -> None:
 
     for _ in range(5):
         bench.engine.coherence.filler.start(queue)
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY
 

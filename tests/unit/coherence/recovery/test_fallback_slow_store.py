@@ -8,7 +8,8 @@ from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
 from tests.cluster import two_nodes
-from tests.engine import PATIENCE_S, make_bench, until
+from tests.engine import PATIENCE_S, make_bench
+from tests.waiting import yield_until
 
 BODIES = ["one", "two", "three"]
 
@@ -29,7 +30,7 @@ async def receive_until(step):
 
     setattr(town.store, step, hang_once)
     receiving = asyncio.create_task(a.receive(queue))
-    await until(has_begun.is_set)
+    await yield_until(has_begun.is_set)
     return a, b, queue, receiving, may_end
 
 
@@ -78,7 +79,7 @@ async def test_a_receive_returns_to_a_cache_that_was_out_of_reach_once_it_is_rep
 
     bench.store.occupied = hang
     receiving = asyncio.create_task(bench.bodies(queue))
-    await until(has_begun.is_set)
+    await yield_until(has_begun.is_set)
     bench.cache.mend()
     await bench.engine.coherence.repair.step()
 

@@ -13,7 +13,8 @@ from cqs.service.moves.table import ACTIVE
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveTask
 from tests.cluster import Town
-from tests.engine import Bench, until
+from tests.engine import Bench
+from tests.waiting import yield_until
 
 
 async def source_of(bench: Bench, name: str, dead: Queue) -> Queue:
@@ -63,7 +64,7 @@ async def running(bench: Bench) -> AsyncIterator[None]:
 async def carry_out(bench: Bench) -> None:
     """Runs until no task is active."""
     async with running(bench):
-        await until(lambda: bench.engine.moves.is_loaded and not bench.engine.moves.active())
+        await yield_until(lambda: bench.engine.moves.is_loaded and not bench.engine.moves.active())
 
 
 def newest(bench: Bench, source: Queue) -> MoveTask:

@@ -12,8 +12,9 @@ from cqs.service.moves import redrive
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from tests.cluster import Town
-from tests.engine import Bench, make_bench, until
+from tests.engine import Bench, make_bench
 from tests.unit.service.moves.dead_letters import one_pair
+from tests.waiting import yield_until
 
 GIVE_UP_S = 60
 
@@ -49,7 +50,7 @@ async def test_no_receive_waits_for_a_store_that_does_not_say_what_became_of_a_m
         assert await bench.bodies(orders) == ["good"]
     bench.store.fail("move", StoreUnavailable("still away"))
     is_back.set()
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
     bench.store.move = move  # type: ignore[method-assign]
     assert await bench.bodies(dead) == ["poison"]
@@ -70,7 +71,7 @@ async def test_a_receive_takes_no_more_dead_letters_while_a_move_takes_its_time(
 
     assert (await bench.counts(orders)).ready == 1
     is_back.set()
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
 
 async def test_a_dead_letter_that_is_gone_by_then_is_no_dirt_of_a_cache_that_fails() -> None:

@@ -19,8 +19,9 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus
-from tests.engine import Bench, make_bench, no_pause, sleeping, until
+from tests.engine import Bench, make_bench, no_pause, sleeping
 from tests.unit.service.moves.dead_letters import bury, carry_out, is_active, newest, one_pair, running, source_of
+from tests.waiting import yield_until
 
 
 async def test_messages_go_back_to_their_sources() -> None:
@@ -165,7 +166,7 @@ async def test_move_wakes_a_waiting_receive() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, "one")
     poll = asyncio.create_task(receive(bench.engine, orders, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: bench.engine.waiters.count(orders.uid) == 1)
+    await yield_until(lambda: bench.engine.waiters.count(orders.uid) == 1)
 
     await move_tasks.start(bench.engine, dead.arn, "", 0)
     await carry_out(bench)
@@ -201,12 +202,12 @@ async def test_running_runner_finds_new_tasks_and_cancels_them() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, *map(str, range(10)))
     async with running(bench):
-        await until(lambda: bench.engine.moves.is_loaded)
+        await yield_until(lambda: bench.engine.moves.is_loaded)
         handle = await move_tasks.start(bench.engine, dead.arn, "", 1)
-        await until(lambda: newest(bench, dead).moved == 3)
+        await yield_until(lambda: newest(bench, dead).moved == 3)
 
         assert await move_tasks.cancel(bench.engine, handle) == 3
-        await until(lambda: not is_active(bench, handle))
+        await yield_until(lambda: not is_active(bench, handle))
 
     assert newest(bench, dead).status is MoveStatus.CANCELLED
     assert (await bench.counts(orders)).ready == 3
@@ -223,7 +224,7 @@ async def test_tasks_run_side_by_side() -> None:
     await move_tasks.start(bench.engine, slow_dead.arn, "", 1)
     await move_tasks.start(bench.engine, dead.arn, "", 0)
     async with running(bench):
-        await until(lambda: newest(bench, dead).status is MoveStatus.COMPLETED)
+        await yield_until(lambda: newest(bench, dead).status is MoveStatus.COMPLETED)
         assert newest(bench, slow_dead).status is MoveStatus.RUNNING
 
     assert (await bench.counts(slow_orders)).ready < 3
@@ -234,9 +235,9 @@ async def test_target_that_disappears_fails_the_task() -> None:
     orders, dead = await one_pair(bench, "one", "two", "three")
     await move_tasks.start(bench.engine, dead.arn, orders.arn, 1)
     async with running(bench):
-        await until(lambda: newest(bench, dead).moved == 1)
+        await yield_until(lambda: newest(bench, dead).moved == 1)
         await queues.delete(bench.engine, orders)
-        await until(lambda: not bench.engine.moves.active())
+        await yield_until(lambda: not bench.engine.moves.active())
 
     task = newest(bench, dead)
     assert (task.status, task.failure, task.moved) == (MoveStatus.FAILED, NO_QUEUE, 1)
@@ -262,11 +263,11 @@ async def test_source_that_is_created_anew_fails_the_task_and_keeps_its_messages
     orders, dead = await one_pair(bench, "old", "old")
     await move_tasks.start(bench.engine, dead.arn, orders.arn, 1)
     async with running(bench):
-        await until(lambda: newest(bench, dead).moved == 1)
+        await yield_until(lambda: newest(bench, dead).moved == 1)
         await queues.delete(bench.engine, dead)
         anew = await bench.create("dead")
         await bench.send(anew, "new")
-        await until(lambda: not bench.engine.moves.active())
+        await yield_until(lambda: not bench.engine.moves.active())
     assert newest(bench, anew).failure == NO_QUEUE
     assert await bench.bodies(anew) == ["new"]
 

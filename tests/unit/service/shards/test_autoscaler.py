@@ -22,7 +22,8 @@ from cqs.service.shards.rules import read_sla
 from cqs.sharding import meter
 from cqs.store.coordination import Node
 from tests.cluster import Town
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 ELASTIC = {"cqs:shards": "1-4", "cqs:shard-rate": "1"}
 PERIOD_MS = 5_000
@@ -146,7 +147,7 @@ async def test_latency_counts_only_while_a_listener_waits():
     assert (traffic.timed > 0, traffic.latency_ms) == (True, 0)
 
     waiting = asyncio.create_task(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: bench.engine.waiters.asleep(queue.uid))
+    await yield_until(lambda: bench.engine.waiters.asleep(queue.uid))
     report_load(bench.engine)
     assert bench.engine.cluster.membership.me.load.loads[queue.uid][1].listeners == 1
     bench.clock.advance_ms(700)

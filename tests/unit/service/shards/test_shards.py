@@ -22,7 +22,8 @@ from cqs.service.shards import drain as shard_drain
 from cqs.sharding.routing import hash_to_shard
 from cqs.sharding.shard import shard_of
 from tests.cluster import two_datacenters
-from tests.engine import make_bench, until
+from tests.engine import make_bench
+from tests.waiting import yield_until
 
 HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
 
@@ -130,7 +131,7 @@ async def test_a_long_poll_is_woken_by_any_shard():
     bench = await make_bench()
     queue = await create(bench, 4)
     waiting = asyncio.ensure_future(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
-    await until(lambda: bench.engine.waiters.count(queue.uid) == 1 and bench.engine.waiters.is_idle())
+    await yield_until(lambda: bench.engine.waiters.count(queue.uid) == 1 and bench.engine.waiters.is_idle())
 
     await bench.send(queue, "one", producer=key_on(3, 4))
 
@@ -148,7 +149,7 @@ async def test_a_long_poll_beside_one_that_sleeps_asks_no_shard_unless_their_las
     for pause_ms in (0, 0, round(1_000 * EMPTY_S)):
         bench.clock.advance_ms(pause_ms)
         polls.append(asyncio.ensure_future(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True)))
-        await until(lambda: waiters.count(queue.uid) == len(polls) and waiters.is_idle())
+        await yield_until(lambda: waiters.count(queue.uid) == len(polls) and waiters.is_idle())
         looks.append(bench.cache.find_ready.call_count)
     await send_to_each(bench, queue)
 

@@ -13,8 +13,9 @@ from cqs.service.topics import topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from cqs.topic import Notification
-from tests.engine import Failing, make_bench, until
+from tests.engine import Failing, make_bench
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
+from tests.waiting import yield_until
 
 BY_GROUP = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
 
@@ -139,7 +140,7 @@ async def test_a_cancelled_publish_does_not_block_its_repeat(bench, topic):
     with pytest.raises(asyncio.CancelledError):
         await publish(bench, topic, "one")
     repeat = asyncio.create_task(publish(bench, topic, "one"))
-    await until(repeat.done)
+    await yield_until(repeat.done)
     assert set(await take_bodies(bench, queue)) == {"one"}
 
 

@@ -18,9 +18,10 @@ from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
 from cqs.topic import CopyOutcome
 from tests.cluster import Town
-from tests.engine import make_bench, until
+from tests.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
 from tests.unit.service.webhooks.posting import TUNING, Calls, add_webhook, find_backlog, settle
+from tests.waiting import yield_until
 
 
 @pytest.fixture
@@ -66,7 +67,7 @@ async def test_the_rate_is_kept(bench):
     _, _, queue = await prepare(bench, *"abcdefghij", throttlePolicy={"maxReceivesPerSecond": 4})
 
     async with calls.sending(queue):
-        await until(lambda: len(calls) == 10)
+        await yield_until(lambda: len(calls) == 10)
 
     assert calls[-1][2] - calls[0][2] >= 2_000
 
@@ -75,7 +76,7 @@ async def test_a_copy_outlives_a_node_that_dies_in_its_last_call(bench):
     calls = Calls(bench, None)
     topic, webhook, queue = await prepare(bench, "tea", healthyRetryPolicy={"numRetries": 0})
     async with calls.sending(queue):
-        await until(lambda: calls)
+        await yield_until(lambda: calls)
 
     bench = await bench.restart()
     calls, queue = Calls(bench), find_backlog(bench, topic, webhook)
@@ -104,7 +105,7 @@ async def test_a_copy_is_set_aside_before_it_expires(bench):
     bench.clock.advance_ms(sender.AGE_DAYS_MAX * 86_400_000 + 1)
 
     async with calls.sending(queue):
-        await until(lambda: bench.listener.posts)
+        await yield_until(lambda: bench.listener.posts)
 
     ((copy, reason),) = (await recover(bench, topic, webhook).peek(None, 10)).copies
     assert (calls, copy.body, reason) == (
@@ -120,7 +121,7 @@ async def test_signed_mode_calls_no_webhook_of_another_account(bench):
     _, _, queue = await prepare(bench, "tea", owner="111122223333")
 
     async with calls.sending(queue):
-        await until(lambda: bench.listener.posts)
+        await yield_until(lambda: bench.listener.posts)
 
     assert (calls, list_outcomes(bench)) == ([], [CopyOutcome.KEPT])
 
@@ -172,7 +173,7 @@ async def test_receivers_that_begin_to_be_slow_leave_another_all_its_calls(bench
     receivers, names = Receivers(bench), [f"slow{number}" for number in range(count)]
 
     async with receivers.calls.sending(*await receivers.add(names, copies, size)):
-        await until(lambda: len(receivers.open) == count)
+        await yield_until(lambda: len(receivers.open) == count)
         await receivers.check_full_rate(size)
 
 
@@ -220,7 +221,7 @@ async def test_a_backlog_ends_with_its_subscription(bench, is_topic_deleted):
         if is_topic_deleted
         else subscriptions.unsubscribe(bench.engine, topic, webhook.id)
     )
-    await until(lambda: not bench.engine.background.is_busy)
+    await yield_until(lambda: not bench.engine.background.is_busy)
 
     assert find_backlog(bench, topic, webhook) is None
 
@@ -232,7 +233,7 @@ async def test_a_backlog_whose_subscription_is_not_found_is_neither_posted_nor_d
 
     async with calls.sending(queue):
         began_s = bench.clock.monotonic_s()
-        await until(lambda: bench.clock.monotonic_s() > began_s + 2 * sender.CLEAN_UP_S)
+        await yield_until(lambda: bench.clock.monotonic_s() > began_s + 2 * sender.CLEAN_UP_S)
 
     assert (calls, len(await bench.stored(queue))) == ([], 1)
 
