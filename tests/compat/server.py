@@ -22,12 +22,11 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from deploy.cluster.api_node import ApiNode
 from deploy.cluster.guardrails import PASSWORD, ROLE, SUPERUSER
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Ring
 from deploy.cluster.started import Started
-from tests import waiting
+from tests import launcher, waiting
 from tests.crash.raw_client import FORM, decode_sns, encode_sns
 from tests.needs import absent
 
@@ -63,7 +62,7 @@ class Server(Started):
     def __init__(self, directory: Path, settings: Mapping[str, object], source: Path = ROOT, now_ms: int = 0) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self._source, self._now_ms, self._sources = source, now_ms, directory / "sources"
-        self._node = ApiNode(directory.name, directory / "data", free_ports(["127.0.0.1"], 1)[0], [])
+        self._node = launcher.Node(directory.name, directory / "data", free_ports(["127.0.0.1"], 1)[0], [])
         self._node.environment = {f"CQS_{name.upper()}": str(value) for name, value in settings.items()} | {
             "CQS_DATA_DIR": str(directory / "data"),
             "PYTHONSAFEPATH": "1",  # or the working directory would come before `source`
@@ -101,7 +100,7 @@ class Server(Started):
         """Runs a `cqs` command or another module with this server's code, settings and endpoint; returns its output."""
         command, environment = [sys.executable, "-m", module, *arguments], os.environ | self._node.environment
         environment["AWS_ENDPOINT_URL_SQS"] = self.endpoint
-        done = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True)
+        done = launcher.run(command, env=environment, input=stdin, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout
 

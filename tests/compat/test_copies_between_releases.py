@@ -1,10 +1,10 @@
 """Version 4 of the export is read, and today's commands work with a server of 0.3.0."""
 
-import subprocess
 import sys
 
 import pytest
 
+from tests import launcher
 from tests.compat.job_sample import EXPORTS
 from tests.compat.server import Server, export
 from tests.compat.test_stored_exports import summarize
@@ -31,7 +31,7 @@ def test_todays_commands_copy_to_and_from_a_release(tmp_path, tmp_path_factory):
 
         def run(*words):
             command = [sys.executable, "-m", "cqs", *words, "--endpoint", old.endpoint]
-            return subprocess.run(command, capture_output=True, text=True)
+            return launcher.run(command, capture_output=True, text=True)
 
         with pytest.raises(AssertionError, match="line 1: the format has version 4"):
             old.run("import", str(VERSION_4))

@@ -5,14 +5,13 @@ The next version is today's code with one more row in `cqs.features`."""
 import asyncio
 import os
 import shutil
-import subprocess
 import sys
 from functools import partial
 
 import pytest
 
 from cqs.features import LAST_FORMAT
-from tests import cassandra_server
+from tests import cassandra_server, launcher
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
 from tests.contract.cassandra.home import ask
@@ -59,7 +58,7 @@ def run(source, directory, settings, *arguments):
     given = {f"CQS_{name.upper()}": str(value) for name, value in settings.items()}
     given |= {"CQS_DATA_DIR": str(directory / "data"), "CQS_PORT": "0", "PYTHONPATH": str(source)}
     command = [sys.executable, *arguments]
-    done = subprocess.run(command, cwd=source, env=os.environ | given, capture_output=True, text=True, timeout=60)
+    done = launcher.run(command, cwd=source, env=os.environ | given, capture_output=True, text=True, timeout=60)
     return done.stderr if done.returncode else ""
 
 

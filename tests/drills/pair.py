@@ -18,6 +18,7 @@ from cqs.store.postgres.term import Term
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import ReplicatedPostgres
+from tests import launcher
 from tests.drills.link import End, Link
 from tests.drills.load import PROBE_S_MAX
 from tests.drills.place import Kind, Place
@@ -71,7 +72,7 @@ class PairPlace(Place):
         for number, port in enumerate(free_ports([near.host], 2)):
             links = [await self.linked(near, End(host=near.host, port=one)) for one in self.database.ports]
             name, database = f"node{number}", self.database.build_url([link.near.port for link in links])
-            node = ApiNode(name, self.folder / name, port, ["--node-name", name, *self._own_flags], self.module)
+            node = launcher.Node(name, self.folder / name, port, ["--node-name", name, *self._own_flags], self.module)
             node.environment["CQS_POSTGRES"] = database
             self.nodes.append(node)
             self.links[node] = links

@@ -32,6 +32,7 @@ from cqs.store.interface import Lease, Store
 from cqs.store.sqlite.store import SqliteStore
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
+from tests import launcher
 from tests.cassandra_server import Ring, options_of, to_login_flags
 from tests.drills.link import End, Link
 from tests.redis_server import RedisProcess
@@ -215,7 +216,7 @@ class Place:
                 await self._mount(folder)
             else:
                 folder.mkdir()
-            node = ApiNode(folder.name, folder, port, await self._flags(folder), self.module)
+            node = launcher.Node(folder.name, folder, port, await self._flags(folder), self.module)
             self.nodes.append(node)
             self._stack.callback(node.kill)
             await asyncio.to_thread(node.launch)

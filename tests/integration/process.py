@@ -7,7 +7,6 @@ import os
 import signal
 import ssl
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -17,10 +16,10 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
+from tests import launcher
+from tests.launcher import CQS, ROOT, START_S_MAX
 from tests.waiting import wait_until
 
-ROOT = Path(__file__).parents[2]
-START_S_MAX = 100.0
 STOP_S_MAX = 60.0
 CONSUME_S_MAX = 90.0
 """Longer than messages are hidden whose receive had no response."""
@@ -66,6 +65,7 @@ class Served:
         """Stops the server. Returns the exit code and the remaining standard output and error."""
         self.process.send_signal(number)
         output, errors = self.process.communicate(timeout=STOP_S_MAX)
+        launcher.check_log(output + errors)
         return self.process.returncode, output + errors
 
 
@@ -83,29 +83,31 @@ def until_waiting(endpoint: str, count: int = 1, trusted: Path | None = None) ->
 
 
 def command(*arguments: str) -> list[str]:
-    return [sys.executable, "-m", "cqs", "serve", *arguments]
+    return [*CQS, "serve", *arguments]
 
 
 def refused(*arguments: str, **env: str) -> tuple[int, str]:
     """Starts a server that must not start. Returns its exit code and standard error."""
-    done = subprocess.run(
+    done = launcher.run(
         command(*arguments), capture_output=True, text=True, timeout=START_S_MAX, cwd=ROOT, env=os.environ | env
     )
     return done.returncode, done.stderr
 
 
 @contextmanager
-def serving(*arguments: str, port: int = 0, **env: str) -> Iterator[Served]:
-    """Starts a server and waits until it logs that it serves. Kills it at the end if it still runs."""
-    with serving_by(command("--port", str(port), *arguments), ROOT, os.environ | env) as served:
+def serving(*arguments: str, port: int = 0, fresh: bool = False, **env: str) -> Iterator[Served]:
+    """Starts a server and waits until it logs that it serves. Kills it at the end if it still runs. `fresh`:
+    as for `launcher.launch`."""
+    with serving_by(command("--port", str(port), *arguments), ROOT, os.environ | env, fresh) as served:
         yield served
 
 
 @contextmanager
-def serving_by(words: list[str], folder: Path, env: dict[str, str]) -> Iterator[Served]:
+def serving_by(words: list[str], folder: Path, env: dict[str, str], fresh: bool = False) -> Iterator[Served]:
     """Like `serving`, with the whole command line, working directory and environment."""
-    process = subprocess.Popen(
+    process = launcher.launch(
         words,
+        fresh=fresh,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         stdin=subprocess.DEVNULL,
@@ -118,7 +120,8 @@ def serving_by(words: list[str], folder: Path, env: dict[str, str]) -> Iterator[
     finally:
         if process.poll() is None:
             process.kill()
-        process.communicate()
+        output, _ = process.communicate()
+    launcher.check_log(output or "")
 
 
 def lines_until_serving(process: subprocess.Popen[str]) -> list[dict[str, Any]]:

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests import launcher
 from tests.integration.process import serving
 
 pytestmark = pytest.mark.slow
@@ -16,7 +17,7 @@ CQS = [sys.executable, "-m", "cqs"]
 
 
 def run(*words, before=()):
-    return subprocess.run([*before, *CQS, *map(str, words)], capture_output=True, text=True, timeout=120)
+    return launcher.run([*before, *CQS, *map(str, words)], capture_output=True, text=True, timeout=120)
 
 
 def read_age(server):

@@ -2,12 +2,12 @@
 
 import json
 import sqlite3
-import subprocess
 import sys
 from contextlib import closing
 
 import pytest
 
+from tests import launcher
 from tests.integration.process import serving
 from tests.waiting import wait_until
 
@@ -26,7 +26,7 @@ def test_a_damaged_head_of_a_group_is_a_trouble_and_a_metric_until_the_command_d
 
         def run(*words):
             command = [sys.executable, "-m", "cqs", "damaged", "--endpoint", server.endpoint, "-o", "json", *words]
-            done = subprocess.run(command, capture_output=True, text=True)
+            done = launcher.run(command, capture_output=True, text=True)
             return done.returncode, json.loads(done.stdout)
 
         assert not server.call("ReceiveMessage", QueueUrl="jobs.fifo", MaxNumberOfMessages=10).get("Messages")

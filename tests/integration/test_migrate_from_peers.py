@@ -16,6 +16,7 @@ from cqs.client import Client
 from cqs.testing import Server
 from cqs.transfer.copying import peek_pages
 from cqs.transfer.migration import THREADS
+from tests import launcher
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -84,7 +85,7 @@ def test_the_dry_run_names_what_the_real_run_leaves_out(source, request):
     with Server() as server, Client(server.url, environ={}) as target:
         command = [sys.executable, "-m", "cqs", "migrate", "--from", source, "--endpoint", server.url]
         for flags, status in ((["--dry-run"], 0), ([], 1)):
-            done = subprocess.run([*command, *flags], env=env, capture_output=True, text=True)
+            done = launcher.run([*command, *flags], env=env, capture_output=True, text=True)
             assert done.returncode == status and all(one in done.stderr for one in expected), done.stderr
         assert [one.body for page in peek_pages(target, target.queue_url("plain"), "ready") for one in page] == ["a"]
 
@@ -102,7 +103,7 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_p
         fill(sqs, groups)
     cqs = [sys.executable, "-m", "cqs"]
     signing = env | {name.upper(): value for name, value in keys.items()}
-    export = subprocess.run([*cqs, "export", "--endpoint", source], env=signing, capture_output=True, text=True)
+    export = launcher.run([*cqs, "export", "--endpoint", source], env=signing, capture_output=True, text=True)
     assert export.returncode == 1 and "`cqs migrate`" in export.stderr, export.stderr
 
     with Server() as server, Client(server.url, environ={}) as target:
@@ -113,13 +114,13 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_p
 
         command = [*cqs, "migrate", "--from", source, "--endpoint", server.url]
         following = [*command, "--profile", "old", "--follow", "--visibility-timeout", "5"]
-        with subprocess.Popen(following, env=env) as first:
+        with launcher.launch(following, env=env) as first:
             try:
                 wait_until(lambda: peek("steps.fifo") or first.poll() is not None, 100, pause_s=0.02)
             finally:
                 first.kill()
         assert first.returncode == -signal.SIGKILL
-        subprocess.run(command, env=env, check=True)
+        launcher.run(command, env=env, check=True)
 
         jobs = [int(one.body) for one in peek("jobs")]
         assert set(jobs) == set(range(COUNT + 1)) and len(jobs) <= COUNT + 1 + 10 * THREADS

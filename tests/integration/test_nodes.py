@@ -20,6 +20,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
+from tests import launcher
 from tests.cassandra_server import free_ports, to_flags
 from tests.needs import needs
 from tests.waiting import wait_until
@@ -44,7 +45,8 @@ def cluster(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> Iter
     with RedisProcess() as redis, ExitStack() as stack:
         flags = ["--redis", redis.url, *to_flags(keyspace)]
         apis = [
-            ApiNode(f"api-{port}", tmp_path_factory.mktemp("api"), port, flags) for port in free_ports(["127.0.0.1"], 2)
+            launcher.Node(f"api-{port}", tmp_path_factory.mktemp("api"), port, flags)
+            for port in free_ports(["127.0.0.1"], 2)
         ]
         for node in apis:
             stack.callback(node.stop)

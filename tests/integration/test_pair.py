@@ -5,7 +5,6 @@ import json
 import os
 import re
 import signal
-import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,6 +13,7 @@ from urllib.error import HTTPError
 import psycopg
 import pytest
 
+from tests import launcher
 from tests.integration.process import refused, serving
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
@@ -46,7 +46,7 @@ def until_active(server):
 
 
 def run(settings, *words):
-    done = subprocess.run(
+    done = launcher.run(
         [sys.executable, "-m", "cqs", *words], env=os.environ | settings, capture_output=True, text=True
     )
     return done.returncode, done.stdout + done.stderr

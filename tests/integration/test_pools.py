@@ -9,6 +9,7 @@ import sys
 import pytest
 import redis
 
+from tests import launcher
 from tests.compat.pool_sample import check_pool, connect, read_pool, write_pool
 from tests.compat.server import ACCOUNT, KEY, ROOT, Server, create_keyspace, wait_until
 from tests.needs import needs
@@ -65,21 +66,21 @@ def test_move_between_servers_with_other_keys_is_killed_and_run_again(tmp_path):
         command = [sys.executable, "-m", "cqs", "move-tenant", "jobs", "acme", "--to", f"{b.endpoint}/{ACCOUNT}/jobs"]
         environ = os.environ | {"AWS_ENDPOINT_URL_SQS": a.endpoint}
         environ |= {"AWS_ACCESS_KEY_ID": KEY[0], "AWS_SECRET_ACCESS_KEY": KEY[1]}
-        refused = subprocess.run(command, env=environ, capture_output=True, text=True)
+        refused = launcher.run(command, env=environ, capture_output=True, text=True)
         assert refused.returncode == 1 and "TO_AWS_ACCESS_KEY_ID" in refused.stderr
         environ |= {"TO_AWS_ACCESS_KEY_ID": other[0], "TO_AWS_SECRET_ACCESS_KEY": other[1]}
 
         def list_target():
             return b.call("ListTenants", "jobs", other).get("Tenants", [])
 
-        with subprocess.Popen(command, env=environ, stderr=subprocess.DEVNULL) as move:
+        with launcher.launch(command, env=environ, stderr=subprocess.DEVNULL) as move:
             try:
                 wait_until(lambda: any(one["Ready"] for one in list_target()))
             finally:
                 move.kill()
         assert move.returncode == -9
         sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=held["ReceiptHandle"], VisibilityTimeout=0)
-        subprocess.run(command, env=environ, check=True)
+        launcher.run(command, env=environ, check=True)
 
         assert not a.call("ListTenants", "jobs").get("Tenants")
         assert [one["OwnLimits"] for one in list_target()] == [{"Weight": 4}]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +17,7 @@ from cqs.cache.redis.url import parse
 from cqs.errors import CannotStart
 from cqs.runtime import redis_process
 from cqs.runtime.redis_process import PrivateRedis
+from tests import launcher
 from tests.needs import needs
 from tests.patching import replace_in
 from tests.waiting import until
@@ -107,7 +107,7 @@ async def test_it_can_be_told_to_end_though_its_parent_blocks_the_signals(privat
 def test_a_server_that_is_refused_leaves_nothing_of_it(settings: list[str], told: str) -> None:
     with TemporaryDirectory() as folder:
         command = [sys.executable, "-m", "cqs", "serve", "--in-memory", "--port", "0", "--redis", "spawn", *settings]
-        done = subprocess.run(command, env=os.environ | {"TMPDIR": folder}, capture_output=True, text=True, check=False)
+        done = launcher.run(command, env=os.environ | {"TMPDIR": folder}, capture_output=True, text=True, check=False)
 
         assert done.returncode == 2
         assert told in done.stderr

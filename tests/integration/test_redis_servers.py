@@ -20,6 +20,7 @@ from cqs.client import CallFailed, Client
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
+from tests import launcher
 from tests.cassandra_server import free_ports, to_flags
 from tests.integration.process import serving
 from tests.needs import needs
@@ -47,7 +48,7 @@ class Cluster:
         environment |= {"AWS_ENDPOINT_URL_SQS": self.nodes[node].endpoint}
         environment |= {"AWS_ACCESS_KEY_ID": f"AKIA{user.upper()}", "AWS_SECRET_ACCESS_KEY": f"secret-of-{user}" * 2}
         command = [sys.executable, "-m", "cqs", *words]
-        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
+        return launcher.run(command, env=environment, capture_output=True, text=True, timeout=120)
 
     def ask(self, *words: str, node: int = 0) -> Any:
         done = self.run(*words, "-o", "json", node=node)
@@ -98,7 +99,7 @@ def running_cluster(keyspace: Options, folder: Path) -> Iterator[Cluster]:
         first, spare = (stack.enter_context(RedisProcess("--requirepass", PASSWORD, port=port)) for port in ports[:2])
         flags = ["--redis", f"redis://:{PASSWORD}@{name_of(first)}", *to_flags(keyspace)]
         flags += ["--auth", "enforced", "--users-file", str(users)]
-        nodes = [ApiNode(f"api-{port}", folder / str(port), port, flags) for port in ports[2:]]
+        nodes = [launcher.Node(f"api-{port}", folder / str(port), port, flags) for port in ports[2:]]
         for node in nodes:
             node.environment = {"CQS_MASTER_KEY": "A" * 43 + "=", "CQS_NODE_NAME": node.name}
             stack.callback(node.stop)

@@ -20,6 +20,7 @@ from deploy.cluster.api_node import ApiNode
 from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace
 from spark_jobs.stores.cassandra_slices import list_shards
+from tests import launcher
 from tests.cassandra_server import Ring, Tuning, free_ports, options_of
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.crash.raw_client import RawClient
@@ -141,7 +142,7 @@ async def test_a_server_serves_over_tls_and_names_a_password_that_is_refused_lat
     far = End(host="127.0.0.1", port=superuser.port)
     link = Link(End(host="127.0.0.1"), far, random.Random(0))
     await link.start()
-    node = ApiNode("node", tmp_path, free_ports(["127.0.0.1"], 1)[0], ["--cassandra-port", str(link.near.port)])
+    node = launcher.Node("node", tmp_path, free_ports(["127.0.0.1"], 1)[0], ["--cassandra-port", str(link.near.port)])
     node.environment, body = settings, "x" * 200_000
     client = RawClient(node.port)
     node.launch()

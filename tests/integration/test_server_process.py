@@ -36,7 +36,7 @@ def data(tmp_path: Path) -> str:
 
 
 def test_start_tells_machines_and_people_where_it_is(data: str) -> None:
-    with serving("--data-dir", data) as server:
+    with serving("--data-dir", data, fresh=True) as server:
         told = server.lines[-1]
         _, rest = server.stop()
 
@@ -58,7 +58,7 @@ def test_lines_of_the_banner_work_when_pasted(data: str) -> None:
 
 
 def test_json_log_is_all_there_is_when_asked_for(data: str) -> None:
-    with serving("--data-dir", data, "--log-format", "json") as server:
+    with serving("--data-dir", data, "--log-format", "json", fresh=True) as server:
         _, rest = server.stop()
 
     assert [line.split('"event":"')[1].split('"')[0] for line in rest.splitlines()] == ["stopping", "stopped"]
@@ -73,7 +73,7 @@ def test_lives_and_is_ready() -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
 def test_stops_with_exit_code_0(number: int) -> None:
-    with serving("--in-memory") as server:
+    with serving("--in-memory", fresh=True) as server:
         code, rest = server.stop(number)
 
     assert code == 0
@@ -83,7 +83,7 @@ def test_stops_with_exit_code_0(number: int) -> None:
 def test_nohup_is_heeded() -> None:
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        with serving("--in-memory") as server:
+        with serving("--in-memory", fresh=True) as server:
             server.process.send_signal(signal.SIGHUP)
             assert server.get("/health")[0] == 200
             assert server.stop()[0] == 0

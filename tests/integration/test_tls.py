@@ -23,6 +23,7 @@ import pytest
 from cqs.config import load
 from cqs.errors import ConfigError
 from cqs.runtime.tls import Certificate
+from tests import launcher
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, command, lines_until_serving, serving, until_waiting
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
@@ -220,7 +221,7 @@ def test_commands_trust_the_authority_that_is_named(server: Served, folder: Path
         key_id, secret = KEYS["alice"]
         keys = {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": secret}
         command = [sys.executable, "-m", "cqs", "ls", "--endpoint", server.endpoint]
-        return subprocess.run(command, env=os.environ | keys | env, capture_output=True, text=True, timeout=60)
+        return launcher.run(command, env=os.environ | keys | env, capture_output=True, text=True, timeout=60)
 
     assert ls(AWS_CA_BUNDLE=str(folder / "cert.pem")).returncode == 0
     assert "AWS_CA_BUNDLE may name a file" in ls().stderr

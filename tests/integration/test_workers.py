@@ -21,6 +21,7 @@ import pytest
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from cqs.store.cassandra import Options
+from tests import launcher
 from tests.cassandra_server import to_flags
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving
@@ -78,7 +79,7 @@ def senders(server: Served) -> set[str]:
 def drained(server: Served, *flags: str) -> dict[str, object]:
     """Runs `cqs drain` and returns its output. A worker that does not answer in time is left out: run it again."""
     command = [sys.executable, "-m", "cqs", "drain", "--endpoint", server.endpoint, "-o", "json", *flags]
-    return dict(json.loads(subprocess.run(command, check=True, capture_output=True).stdout))
+    return dict(json.loads(launcher.run(command, check=True, capture_output=True).stdout))
 
 
 @pytest.fixture(scope="module")

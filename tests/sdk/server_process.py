@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.request import urlopen
 
+from tests import launcher
+from tests.launcher import ROOT, START_S_MAX
 from tests.processes import descendants_of, hurry
 
-_ROOT = Path(__file__).parents[2]
 _ENDPOINT = re.compile(r"http://127\.0\.0\.1:(\d+)")
-_START_S_MAX = 100.0
 _STOP_S_MAX = 60.0
 
 
@@ -53,13 +53,12 @@ class ServerProcess:
         """Starts the server and waits until that path answers 200. The recorder of its journal, which by then has begun
         its first file, is taken out of SCHED_IDLE."""
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
-        environment["PYTHONUNBUFFERED"] = "1"
         command = [sys.executable, *self._program, "serve", "--port", str(self.port), "--data-dir", str(self._data_dir)]
         with self._log_path.open("wb") as log:
-            self._process = subprocess.Popen(
-                [*command, *self._options], stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=_ROOT, env=environment
+            self._process = launcher.launch(
+                [*command, *self._options], stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=ROOT, env=environment
             )
-        give_up = time.monotonic() + _START_S_MAX
+        give_up = time.monotonic() + START_S_MAX
         while not self._is_ready(until):
             if self._process.poll() is not None or time.monotonic() > give_up:
                 self.kill()
@@ -73,16 +72,19 @@ class ServerProcess:
         assert self._process is not None
         self._process.send_signal(signal.SIGTERM)
         try:
-            return self._process.wait(_STOP_S_MAX)
+            status = self._process.wait(_STOP_S_MAX)
         except subprocess.TimeoutExpired:
             self.kill()
             raise AssertionError(f"the server did not stop on SIGTERM:\n{self.log}") from None
+        launcher.check_log(self.log)
+        return status
 
     def kill(self) -> None:
         """Sends SIGKILL, so nothing is flushed or announced, and waits until the process is gone."""
         self.shoot()
         assert self._process is not None
         self._process.wait()
+        launcher.check_log(self.log)
 
     def shoot(self) -> None:
         """Sends SIGKILL without waiting; `kill` waits for the end of the process."""

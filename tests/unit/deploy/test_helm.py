@@ -15,6 +15,7 @@ from cqs.config import Config, load
 from cqs.config.settings import settings
 from deploy.helm.manifests import CHART, EXAMPLES, MANIFESTS, REPOSITORY, render_manifests
 from spark_jobs import streaming
+from tests import launcher
 from tests.needs import absent
 from tests.sdk.toolchains import helm_folder, kubernetes_schemas_folder
 from tests.unit.sources import ROOT
@@ -113,7 +114,7 @@ def show_config(parts, folder):
     for name, text in variables.items():
         environ[name] = f"{folder}{text}" if text.startswith("/") else text.replace("$(POD_IP)", address)
     command = [sys.executable, "-m", "cqs", "config"]
-    return variables, subprocess.run(command, env=environ, cwd=ROOT, capture_output=True, text=True, timeout=60)
+    return variables, launcher.run(command, env=environ, cwd=ROOT, capture_output=True, text=True, timeout=60)
 
 
 def test_the_plain_manifests_are_what_the_chart_renders(program):
