@@ -12,6 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from tests import launcher
 from tests.consumer import jobs
 from tests.consumer.helpers import count_messages
 from tests.waiting import until
@@ -28,7 +29,7 @@ def start(cqs_server, tmp_path):
 
     def start(*arguments):
         command = [sys.executable, "-P", "-m", "cqs", "work", *arguments]
-        started.append(subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True))
+        started.append(launcher.launch(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True))
         return started[-1]
 
     yield start

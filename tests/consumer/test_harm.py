@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import socket
-import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
@@ -14,6 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from cqs.consumer import App
+from tests import launcher
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, read_reasons
 from tests.waiting import until
@@ -36,7 +36,7 @@ class Site:
     def start(self, *arguments, **options):
         command = [sys.executable, "-P", "-m", "cqs", "work", "myapp", *arguments]
         with (self.path / "log").open("a") as log:
-            self.workers.append(subprocess.Popen(command, cwd=self.path, stdout=log, stderr=log, **options))
+            self.workers.append(launcher.launch(command, cwd=self.path, stdout=log, stderr=log, **options))
         return self.workers[-1]
 
     def run(self, *arguments, **options):

@@ -2,12 +2,12 @@
 
 import os
 import signal
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests import launcher
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
 from tests.needs import needs
 from tests.waiting import until
@@ -33,7 +33,7 @@ app.task(name="hold_briefly", timeout=5, retries=0)(lambda: hold())
 def start(site, *arguments, wrapper=()):
     with (site.path / "log").open("a") as log:
         command = [*wrapper, sys.executable, "-P", "-m", "cqs", *arguments]
-        site.workers.append(subprocess.Popen(command, cwd=site.path, stdout=log, stderr=log))
+        site.workers.append(launcher.launch(command, cwd=site.path, stdout=log, stderr=log))
     return site.workers[-1]
 
 

@@ -38,7 +38,7 @@ def test_the_server_and_a_project_keep_their_modules(python, tmp_path):
     (libraries / "admin.py").write_text("OWNER = 'the project'")
     words = [python, "-m", "cqs", "serve", "--port", "0", "--data-dir", str(tmp_path / "data"), "--journal", "full"]
 
-    with serving_by(words, project, os.environ | {"PYTHONPATH": str(libraries)}) as server:
+    with serving_by(words, project, os.environ | {"PYTHONPATH": str(libraries)}, fresh=True) as server:
         url = server.call("CreateQueue", QueueName="orders")["QueueUrl"]
         server.call("SendMessage", QueueUrl=url, MessageBody="hello")
         server.consume(url, 1)

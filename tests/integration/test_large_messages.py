@@ -78,7 +78,7 @@ class Client:
 @asynccontextmanager
 async def serve_within(budget_mb: int, *flags: str, query: str = "", tls: Path | None = None) -> AsyncIterator[Client]:
     """Afterwards checks the server's peak memory and its log."""
-    with serving(*flags, *(tls_flags(tls) if tls else ())) as served:
+    with serving(*flags, *(tls_flags(tls) if tls else ()), fresh=True) as served:
         process = Process(served.process.pid, "cqs", 0)
         before_mb = process.peak_mb()
         trust = ssl.create_default_context(cafile=tls / "cert.pem") if tls else True

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from tests import launcher
 from tests.sdk import toolchains
 from tests.waiting import wait_until
 
@@ -63,7 +64,7 @@ def start(cqs_server, tmp_path):
     def start(*arguments, **variables):
         command = [sys.executable, "-P", "-m", "cqs", "trigger", "--endpoint", cqs_server.url, *arguments]
         options = {"cwd": tmp_path, "env": os.environ | variables, "stderr": subprocess.PIPE, "text": True}
-        started.append(subprocess.Popen(command, **options))
+        started.append(launcher.launch(command, **options))
         return started[-1]
 
     yield start
