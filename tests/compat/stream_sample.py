@@ -23,7 +23,7 @@ from tests.spark.streams import run
 
 STREAMS = HERE / "streams"
 DELAY_MS = 60_000
-_PLACEHOLDER = "/SAMPLE"
+PLACEHOLDER = "/SAMPLE"
 """Stands for the sample's directory, whose absolute path Spark stores."""
 
 
@@ -31,11 +31,12 @@ def copy_stream(name: str, directory: Path) -> dict:
     """Copies the sample with all its journal files, and returns the figures that its release gave for them."""
     shutil.copytree(STREAMS / name, directory, dirs_exist_ok=True)
     shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
-    _replace_path(directory / "output", _PLACEHOLDER, str(directory))
+    replace_path(directory / "output", PLACEHOLDER, str(directory))
     return json.loads((directory / "expected.json").read_bytes())
 
 
-def _replace_path(output: Path, old: str, new: str) -> None:
+def replace_path(output: Path, old: str, new: str) -> None:
+    """Replaces the directory in the text files of a stream's output, and removes their checksums."""
     for path in list(output.rglob("*")):
         if path.suffix == ".crc":
             path.unlink()
@@ -76,7 +77,7 @@ def main(name: str) -> None:
         with patch("spark_jobs.stream.backlog.MESSAGES_A_FILE", 5):  # so that the sample has a backlog
             run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
         shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
-        _replace_path(target / "output", temporary, _PLACEHOLDER)
+        replace_path(target / "output", temporary, PLACEHOLDER)
         shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
         figures = run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
     expected = {part: figures[part] for part in ("totals", "queues", "tenants", "runs", "waiting")}

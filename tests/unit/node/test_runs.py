@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,6 +22,7 @@ from cqs.testing.journal import JournalHere
 from tests.unit.journal.bench import lines_of
 
 FIXTURE = Path(__file__).parents[2] / "compat/runs/1.json"
+OF_DATA_CENTRES = Path(__file__).parents[2] / "compat/uploads/7e5a629c/runs.json"
 
 
 class Servers:
@@ -168,3 +170,14 @@ async def test_the_first_format_opens(servers):
         Run(id="term 1", node="", began_ms=1, ended_ms=2, noted_ms=3, is_observed=True, term=1),
         Run(id="a 4", node="a", began_ms=4, ended_ms=5, noted_ms=6, is_stopped=True, is_off=True, term=2),
     ]
+
+
+async def test_the_released_records_of_two_data_centres_open(servers):
+    for name, text in json.loads(OF_DATA_CENTRES.read_text()).items():
+        await servers.store.replace_checkpoint(name, "", text)
+    await servers.start("c", here="dc1", remote=["dc2"])
+
+    known, began_ms, ended_ms = servers.known_to("c"), 1_790_000_000_000, 1_790_010_089_027
+    stopped = {"ended_ms": ended_ms, "noted_ms": ended_ms, "is_stopped": True}
+    assert known["node-a"] == Run(id=f"node-a {began_ms}", node="node-a", began_ms=began_ms, **stopped)
+    assert known["node-b"] == Run(id=f"node-b {began_ms}", node="node-b", began_ms=began_ms, noted_ms=began_ms)
