@@ -1,7 +1,7 @@
 """A program written against a released version keeps working: everything listed in interface/ still exists.
 
 The lists may only grow: a release appends what it adds. If a test fails here, keep the old name working, as an alias if
-need be; do not edit the list.
+need be; do not edit the list. The streaming audit's routes and metrics are checked in tests/spark.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
+from urllib.request import Request, urlopen
 
 import click
 import pytest
@@ -24,6 +25,7 @@ from prometheus_client import generate_latest
 from cqs.cli import cli
 from cqs.consumer.metrics import Metrics
 from tests.compat.server import ACCOUNT, HERE, ROOT, Server
+from tests.integration.process import serving
 
 
 def read_list(name: str) -> list[str]:
@@ -126,6 +128,18 @@ def test_routes(server: Server) -> None:
 
     assert not any(map(exists, ["GET /unknown", "GET /ADMIN/unknown", "POST /ADMIN/unknown", "POST /ADMIN/queues"]))
     assert [route for route in read_list("routes") if not exists(route)] == []
+
+
+@pytest.mark.slow
+def test_routes_of_a_server_for_tests() -> None:
+    answers = {}
+    with serving("--testing") as server:
+        for route in read_list("testing_routes"):
+            method, path = route.split()
+            with urlopen(Request(server.endpoint + path, method=method), timeout=60) as response:
+                answers[route] = json.load(response).get("status")
+
+    assert set(answers.values()) == {"ok"}, answers
 
 
 def test_actions(server: Server) -> None:

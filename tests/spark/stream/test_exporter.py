@@ -12,6 +12,7 @@ import pytest
 from spark_jobs.common.errors import JobError
 from spark_jobs.stream.exporter import serve_figures
 from spark_jobs.stream.figures import FIGURES, METRICS
+from tests.compat.test_interface import read_list
 
 HOST = "127.0.0.1"
 
@@ -41,6 +42,14 @@ def test_before_the_first_batch_nothing_has_been_read(tmp_path: Path) -> None:
         assert get(port, "/metrics")[1].endswith(b"\ncqs_audit_read_until_seconds 0\n")
         assert get(port, "/figures.json") == (204, b"")
         assert get(port, "/other")[0] == 404
+
+
+@pytest.mark.parametrize("route", read_list("audit_routes"))
+def test_a_released_route_is_served(tmp_path: Path, route: str) -> None:
+    for name in (METRICS, FIGURES):
+        (tmp_path / name).write_bytes(b"published")
+    with serve_figures(str(tmp_path), HOST, 0) as port:
+        assert get(port, route.removeprefix("GET ")) == (200, b"published")
 
 
 def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
