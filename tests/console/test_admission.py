@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from http.cookies import SimpleCookie
 from ipaddress import ip_network
 from urllib.parse import urljoin
 
@@ -100,8 +101,12 @@ async def test_over_tls_the_cookie_never_travels_in_the_clear(desk: Desk, told: 
     await desk.add_user("alice", Role.ADMINISTRATOR)
 
     page = await desk.get("/login", X_Forwarded_Proto=told)
+    desk.headers |= {"X-Forwarded-Proto": told, "Cookie": f"cqs_console={desk.cookie()}"}
+    logged_in = await desk.post("/login", {"user": "alice", "password": PASSWORD}, follow=False)
 
-    assert "Secure" in page.headers["Set-Cookie"]
+    assert logged_in.status == 303
+    for answer in (page, logged_in):
+        assert SimpleCookie(answer.headers["Set-Cookie"])["cqs_console"]["secure"]
 
 
 @pytest.mark.parametrize("told", ["https", "http"])

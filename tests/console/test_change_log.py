@@ -160,6 +160,8 @@ async def test_a_full_disk_does_not_keep_an_administrator_from_making_room(tmp_p
 
     await log.add(line(1))
 
+    assert log.trouble.startswith("The last change is missing from the change log")
+
 
 @pytest.mark.parametrize(
     "damage", [b'{"at_ms": 2, "who"\n\xff\xfe\n', b'{"at_ms": 2, "who"'], ids=["damaged", "broken off"]

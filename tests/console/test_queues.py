@@ -7,8 +7,10 @@ import io
 import random
 import re
 import tomllib
+from unittest.mock import AsyncMock, patch
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.admin.queries.queue_list import ORDERS, QueueListOptions, compute_rates, find, get_counts, get_ring
 from cqs.config.queues import read_queues
@@ -177,6 +179,18 @@ async def test_sorting_only_what_is_not_zero_is_sorting_all(order: str, is_up: b
 
 
 async def test_sorting_ten_thousand_queues_asks_the_cache_for_none(desk: Desk) -> None:
-    desk.bench.cache.fail("survey", AssertionError("asked"))
+    bench = desk.bench
+    for name in ("older", "newer"):
+        await bench.send(queue := await bench.create(name), "one")
+        bench.clock.advance_ms(1_000)
+    await Sampler(bench.engine).sample()
+    for number in range(9_998):
+        bench.engine.registry.put(replace(queue, name=f"empty-{number}", uid=number))
+    spies = {name: AsyncMock(wraps=getattr(bench.cache, name)) for name in bench.cache.CALLS}
 
-    assert find(desk.bench.engine, ACCOUNT, QueueListOptions(order="oldest")) == []
+    with patch.multiple(bench.cache, **spies):
+        page = await desk.get("/queues.csv?sort=-oldest")
+
+    listed = [row["name"] for row in csv.DictReader(io.StringIO(page.raw.decode("utf-8-sig")))]
+    assert (listed[:2], len(listed)) == (["older", "newer"], 10_000)
+    assert [name for name, spy in spies.items() if spy.called] == []

@@ -113,10 +113,13 @@ async def test_queues_and_topics_of_another_account_do_not_exist(people: Desk, r
 
 
 async def test_lists_show_only_the_own_account(people: Desk) -> None:
+    await queues.create(people.bench.engine, QueueName(OTHER, "ordinary"), {}, {})
     await people.log_in("stranger")
 
     for path in ("/queues", f"/queues?account={ACCOUNT}", "/", f"/find?q=ord&account={ACCOUNT}", "/queues.csv"):
         assert "orders" not in (await people.get(path)).text, path
+    for path in ("/queues", "/find?q=ord", "/queues.csv"):
+        assert "ordinary" in (await people.get(path)).text, path
 
 
 async def test_administrators_of_another_account_manage_only_its_users(people: Desk) -> None:

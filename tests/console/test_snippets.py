@@ -25,6 +25,7 @@ from tests.engine import ACCOUNT
 pytestmark = pytest.mark.slow
 
 _COPIED = re.compile(r'data-copy="([^"]*)"')
+_VARIABLES = re.compile(r"^(?:AWS_\w+=\S+ )+")
 _FIFO = f"/q/{ACCOUNT}/line.fifo"
 _ORDERS = f"/q/{ACCOUNT}/orders"
 _STATES = ("ready", "in_flight", "delayed")
@@ -33,7 +34,7 @@ AWS = botocore.session.get_session().get_service_model("sqs")
 
 @pytest.fixture
 async def copied(desk: Desk) -> dict[str, list[str]]:
-    """Returns the commands that pages with actions offer to copy, by the first word of each line."""
+    """Returns the commands that pages with actions offer to copy, by their programs."""
     bench = desk.bench
     dead = await bench.create("orders-dead")
     orders = await bench.create("orders", redrive=Redrive(dead.arn, 3))
@@ -62,8 +63,9 @@ async def copied(desk: Desk) -> dict[str, list[str]]:
         assert page.status == 200, path
         for text in _COPIED.findall(page.text):
             for line in unescape(text).splitlines():
-                if line.partition(" ")[0] in lines:
-                    lines[line.partition(" ")[0]].append(line)
+                command = _VARIABLES.sub("", line)
+                if (program := command.partition(" ")[0]) in lines:
+                    lines[program].append(command)
     return lines
 
 
@@ -95,6 +97,7 @@ async def test_every_command_of_ours_is_one(copied: dict[str, list[str]]) -> Non
 
 async def test_every_command_of_the_aws_cli_is_one(copied: dict[str, list[str]]) -> None:
     operations = {xform_name(name, "-"): AWS.operation_model(name) for name in AWS.operation_names}
+    assert copied["aws"]
     for line in set(copied["aws"]):
         words = shlex.split(line)
         place = words.index("sqs")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 
 import msgspec
@@ -37,7 +38,7 @@ def test_nothing_of_aws_is_replaced_but_the_listing() -> None:
 
 
 def test_every_member_is_described() -> None:
-    page = (ROOT / "docs/reference/extensions.md").read_text()
+    words = set(re.findall(r"\w+", (ROOT / "docs/reference/extensions.md").read_text()))
     known = {operation.name: operation for operation in ALL}
     members = {
         field.encode_name
@@ -47,7 +48,7 @@ def test_every_member_is_described() -> None:
         for field in msgspec.structs.fields(shape)
     }
 
-    assert [name for name in sorted(members | set(OWN)) if name not in page] == []
+    assert [name for name in sorted(members | set(OWN)) if name not in words] == []
 
 
 @pytest.mark.parametrize("action", OWN)

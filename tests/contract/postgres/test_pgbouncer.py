@@ -73,7 +73,7 @@ async def test_the_driver_looks_up_types_only_where_it_can_turn_jit_off(home, ma
     await store.append(queue, [message := make.message()])
     await store.filter_stored(queue, [message.address])
 
-    assert False not in in_transaction
+    assert in_transaction == {True}
 
 
 async def test_after_a_restart_of_the_pooler_all_that_was_acknowledged_is_there(home, make, pooler):

@@ -117,11 +117,12 @@ async def test_use_puts_the_expiry_off_when_less_than_half_is_left(bench: CacheB
 
     await bench.advance(KEEP_MS // 2 - 1_000)
     await bench.take(1)
-    assert all(left <= 60_000 for key, left in left_ms(admin).items() if not key.endswith("replays"))
+    kept = [left for key, left in left_ms(admin).items() if not key.endswith("replays")]
+    assert 0 < min(kept) <= max(kept) <= 60_000
 
     await bench.advance(2_000)
     await bench.take(1)
-    assert all(is_about(left, KEEP_MS) for left in left_ms(admin).values())
+    assert {is_about(left, KEEP_MS) for left in left_ms(admin).values()} == {True}
 
 
 async def test_looking_puts_nothing_off(bench: CacheBench, admin: redis.Redis) -> None:
@@ -138,7 +139,8 @@ async def test_looking_puts_nothing_off(bench: CacheBench, admin: redis.Redis) -
     await bench.cache.vesting(10)
     await bench.cache.next_vesting_ms()
 
-    assert all(left <= 60_000 for left in left_ms(admin).values())
+    kept = left_ms(admin).values()  # -1 for a key that never expires
+    assert 0 < min(kept) <= max(kept) <= 60_000
 
 
 async def test_shard_lives_from_page_to_page_while_it_is_filled(absent: CacheBench, admin: redis.Redis) -> None:

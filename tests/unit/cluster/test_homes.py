@@ -276,16 +276,19 @@ async def test_homes_in_use_are_checked_side_by_side() -> None:
         await a.send(queue, "one")
     await town.beat()
     coordination, all_ask = a.engine.cluster.coordination, asyncio.Barrier(8)
-    home = coordination.home
+    home, checked = coordination.home, set()
 
     async def together(queue_uid: int, shard: int) -> Home | None:
         await all_ask.wait()
+        checked.add(queue_uid)
         return await home(queue_uid, shard)
 
     coordination.home = together  # type: ignore[method-assign]
     town.clock.advance_ms(CHECK_MS)
     async with asyncio.timeout(60):
         await town.beat()
+
+    assert len(checked) == 8
 
 
 async def test_nothing_is_remembered_of_homes_of_queues_that_are_gone() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -61,6 +62,9 @@ async def test_a_little_off_is_no_matter() -> None:
     await town.beat()
 
     await a.send(queue, "one")
+
+    assert a.engine.cluster.membership.clock_problem() == ""
+    assert await a.bodies(queue) == ["one"]
 
 
 async def beat(town: Town, *benches: Bench) -> None:
@@ -193,10 +197,25 @@ async def test_of_two_nodes_that_start_at_once_one_drops_and_the_other_waits_for
     await a.send(queue, "one")
     await town.kill("a")
     town.clock.advance_ms(60_000)
-    town.cache.slow("drop", "fill")
+    drop, may_drop = town.cache.drop, asyncio.Event()
 
-    b, c = await asyncio.gather(town.node("b"), town.node("c"))
+    async def drop_when_allowed(shard: Shard) -> None:
+        await may_drop.wait()
+        await drop(shard)
 
+    async def pause(_: float) -> None:
+        await asyncio.sleep(0)
+
+    town.cache.drop = drops = AsyncMock(wraps=drop_when_allowed)
+    town.clock.sleep = pauses = AsyncMock(wraps=pause)
+
+    starts = [asyncio.create_task(town.node(name)) for name in "bc"]
+    await yield_until(lambda: drops.call_count > 1 or pauses.call_count > 3 or any(one.done() for one in starts))
+    have_started = [one.done() for one in starts]
+    may_drop.set()
+    b, c = await asyncio.gather(*starts)
+
+    assert (drops.call_count, have_started) == (1, [False, False])
     assert await b.bodies(queue) + await c.bodies(queue) == ["one"]
 
 

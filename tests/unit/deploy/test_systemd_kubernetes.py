@@ -96,7 +96,7 @@ def test_a_busy_server_is_not_killed(path: Path) -> None:
     """By default a probe fails after one second."""
     probes = [one for name, one in container_of(path).items() if name.endswith("Probe")]
 
-    assert all(one["timeoutSeconds"] > 1 for one in probes)
+    assert min(one["timeoutSeconds"] for one in probes) > 1
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import random
 from collections.abc import Sequence
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -204,13 +205,29 @@ async def test_too_much_dirt_drops_the_shard_to_be_filled_anew() -> None:
 async def test_one_fill_runs_at_a_time() -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
+    await bench.send(queue, "one")
     await bench.cache.drop(shard_of(queue))
-    bench.cache.slow("fill")
+    filler, fill, may_fill = bench.engine.coherence.filler, bench.cache.fill, asyncio.Event()
+
+    async def fill_when_allowed(*arguments: object, **named: object) -> object:
+        await may_fill.wait()
+        return await fill(*arguments, **named)
+
+    bench.cache.begin_fill = begun = AsyncMock(wraps=bench.cache.begin_fill)
+    bench.cache.fill = pages = AsyncMock(wraps=fill_when_allowed)
 
     for _ in range(5):
-        bench.engine.coherence.filler.start(queue)
+        filler.start(queue)
+    await yield_until(lambda: pages.call_count)
+    filler.start(queue)
+    out_of_turn = asyncio.create_task(filler.fill(queue))
+    await yield_until(lambda: out_of_turn.done() or pages.call_count > 1)
+    may_fill.set()
+    await out_of_turn
     await yield_until(lambda: not bench.engine.background.is_busy)
 
+    assert begun.call_count == 2, "one for all starts, and one out of turn"
+    assert [call.kwargs["is_last"] for call in pages.call_args_list] == [False, True]
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY
 
 

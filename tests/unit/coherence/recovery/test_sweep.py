@@ -253,7 +253,8 @@ async def test_what_is_deleted_while_its_page_is_looked_at_does_not_come_back() 
     object.__setattr__(a.engine.scans, "deep_scan", scan_then_deleted)
     await sleeping(a.engine, no_pause, sweep.run_pass())
 
-    assert "lost" not in await a.bodies(queue)
+    assert await a.stored(queue) == [], "the pass has looked at the page"
+    assert await a.bodies(queue) == ["there"]
 
 
 async def test_a_node_that_does_not_lead_sweeps_nothing() -> None:
