@@ -1,5 +1,9 @@
 """SendMessage: checks a message against its queue, and stores it.
 
+    send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
+
+The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`.
+
 A FIFO send first claims its deduplication id, which also assigns its position in the order:
 
     sender A                          sender B, same id
@@ -22,12 +26,7 @@ import msgspec
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import (
-    BatchRequestTooLong,
-    InvalidParameterValue,
-    MissingParameter,
-    SqsError,
-)
+from cqs.errors import SqsError
 from cqs.ids import texts_of
 from cqs.job_id import read_job_id
 from cqs.message import Attribute, Message
@@ -85,42 +84,27 @@ async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id
 
 
 async def send_batch(
-    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str = ""
+    engine: Engine,
+    queue: Queue,
+    inputs: Sequence[MessageInput],
+    sender_id: str,
+    producer: str = "",
+    *,
+    needs_check: bool = True,
 ) -> list[Sent | SqsError]:
-    """As `send`, for up to ten messages in one commit for each shard; results in order. A message that violates a rule
-    fails alone, except for too many bytes in all and, on a FIFO queue, a missing group or deduplication id: these fail
-    the whole call."""
-    size = sum(map(message_rules.size_of, inputs))
-    if size > limits.BATCH_SIZE_MAX:
-        raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
-    if queue.settings.is_fifo:
-        for given in inputs:
-            check_ids(queue, given.group, given.dedup_id)
-    return await send_each(engine, queue, inputs, sender_id, producer)
-
-
-async def send_each(
-    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str = ""
-) -> list[Sent | SqsError]:
-    """As `send_batch`, without the rules for a batch as a whole."""
+    """As `send`, for several messages in one commit for each shard; results in order. A message that violates a rule
+    fails alone. `needs_check` False: for a queue of the server's own, whose messages need not follow SQS's rules."""
     results: list[Sent | SqsError | None] = []
     good: list[MessageInput] = []
     for given in inputs:
         try:
-            given = check(engine, queue, given)
+            good.append(check(engine, queue, given) if needs_check else given)
         except SqsError as error:
             results.append(error)
         else:
             results.append(None)
-            good.append(given)
     sent = iter(await _route(engine, queue, good, sender_id, producer) if good else [])
     return [next(sent) if result is None else result for result in results]
-
-
-async def store_unchecked(engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str) -> list[Sent]:
-    """For a plain standard queue of the server's own, whose messages need not follow SQS's rules. Raises
-    QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    return [one for one in await _route(engine, queue, inputs, sender_id, "") if isinstance(one, Sent)]
 
 
 def check(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
@@ -162,15 +146,6 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     for queue, _ in appends:
         engine.metrics.queues.meet(queue).send_times.observe(took_ns)
     return sent
-
-
-def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
-    """Checks a message of a batch to a FIFO queue. Raises InvalidParameterValue, which fails the whole call, if an id
-    that the queue needs is missing."""
-    if group is None:
-        raise InvalidParameterValue(str(MissingParameter.named("MessageGroupId")))
-    if dedup_id is None and not queue.settings.is_content_dedup:
-        raise InvalidParameterValue(message_rules.NO_DEDUP_ID)
 
 
 def get_delay_s_max(engine: Engine, queue: Queue) -> int:
@@ -282,4 +257,4 @@ def _md5_of_trace(header: str) -> str:
     return digests.of_attributes((Attribute("AWSTraceHeader", "String", header.encode()),))
 
 
-__all__ = ["MessageInput", "Sent", "send", "send_batch", "send_copy", "send_each"]
+__all__ = ["MessageInput", "Sent", "send", "send_all", "send_batch", "send_copy"]

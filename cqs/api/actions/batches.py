@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
+from cqs import limits
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.actions.messages import parse_message
 from cqs.api.context import Context
-from cqs.errors import MissingParameter, SqsError
+from cqs.errors import BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
 from cqs.message import format_sequence
+from cqs.queue import Settings
 from cqs.service import delete, send, visibility
 from cqs.service.engine import Engine
-from cqs.service.message_rules import MessageInput
+from cqs.service.message_rules import NO_DEDUP_ID, MessageInput, size_of
 from cqs.service.send import Sent
 from cqs.shapes.batches import (
     BatchResultErrorEntry,
@@ -33,7 +35,8 @@ from cqs.shapes.pools import SentEntry
 
 
 async def send_message_batch(context: Context, request: SendMessageBatchRequest) -> SendMessageBatchResult:
-    """Raises what fails the whole call; see `cqs.service.send.send_batch` for what fails an entry."""
+    """Raises what fails the whole call. A message that violates a rule fails alone, except for too many bytes in all
+    and, on a FIFO queue, a missing group or deduplication id."""
     queue = await context.queue(request.queue_url)
     parameters.check_entries(request)
     failed: list[BatchResultErrorEntry] = []
@@ -42,12 +45,14 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     trace_header = find_trace_header(context.head)
     for entry in request.entries:
         if queue.settings.is_fifo:
-            send.check_ids(queue, entry.message_group_id, entry.message_deduplication_id)
+            _require_fifo_ids(entry, queue.settings)
         try:
             drafts.append(parse_message(context.engine, queue, entry, trace_header))
             parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))
+    if (size := sum(map(size_of, drafts))) > limits.BATCH_SIZE_MAX:
+        raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
     answers = await send.send_batch(
         context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
     )
@@ -120,6 +125,14 @@ async def change_message_visibility_batch(
         successful=[ChangeMessageVisibilityBatchResultEntry(id=entry_id) for entry_id in done],
         failed=failed + refused,
     )
+
+
+def _require_fifo_ids(entry: SendMessageBatchRequestEntry, settings: Settings) -> None:
+    """Raises InvalidParameterValue if an id that the queue needs is missing."""
+    if entry.message_group_id is None:
+        raise InvalidParameterValue(str(MissingParameter.named("MessageGroupId")))
+    if entry.message_deduplication_id is None and not settings.is_content_dedup:
+        raise InvalidParameterValue(NO_DEDUP_ID)
 
 
 def _timeout_ms(entry: ChangeMessageVisibilityBatchRequestEntry) -> int:

@@ -199,7 +199,7 @@ class FanOut:
             return [AccessDenied("The queue does not allow this topic to send to it.")] * len(envelopes)
         inputs = [one.build_input(subscription, _choose_dedup_id(queue, arn, subscription, one)) for one in envelopes]
         try:
-            results = await send.send_each(
+            results = await send.send_batch(
                 engine, queue, fit_groups(topic, queue, inputs), topic.account, self.producer
             )
         except QueueDoesNotExist as error:

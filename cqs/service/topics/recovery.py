@@ -152,7 +152,7 @@ class Recovery:
             )
             for one in messages
         ]
-        return await send.send_each(self.engine, target, fit_groups(self.topic, target, inputs), self.topic.account)
+        return await send.send_batch(self.engine, target, fit_groups(self.topic, target, inputs), self.topic.account)
 
     def _find_problem(self, target: Queue | None) -> str:
         def get_queue(key: QueueName) -> Queue | None:

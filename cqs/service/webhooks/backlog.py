@@ -73,10 +73,11 @@ async def add(
     StoreUnavailable, OutcomeUnknown."""
     try:
         queue = await _find_or_create(engine, topic, subscription)
-        sent = await send.store_unchecked(engine, queue, [replace(one, group=None) for one in inputs], topic.account)
+        ungrouped = [replace(one, group=None) for one in inputs]
+        results = await send.send_batch(engine, queue, ungrouped, topic.account, needs_check=False)
     except QueueDoesNotExist as error:
         raise ServiceUnavailable from error
-    return queue, sent
+    return queue, [one for one in results if isinstance(one, send.Sent)]
 
 
 async def _find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
