@@ -32,6 +32,16 @@ T = TypeVar("T")
 _SCOPE = re.compile(rb"Credential=[^/,\s]*/[0-9]{8}/([a-z0-9-]{1,32})/")
 
 
+def get_queue(engine: Engine, access: Access, caller: Caller, action: str, url: str) -> Queue | None:
+    """The queue of a QueueUrl, if the URL names its account and this node knows the queue; otherwise None, and
+    `Context.queue` looks further. Raises what access control raises."""
+    name = urls.parse_queue_url(url)
+    queue = None if name is None else engine.registry.get(name)
+    if queue is not None:
+        access.authorize(caller, action, queue)
+    return queue
+
+
 class Context(msgspec.Struct, gc=False):
     """Belongs to one request. An action sets `undelivered` when it must know that its answer did not reach the
     client."""
@@ -53,7 +63,8 @@ class Context(msgspec.Struct, gc=False):
     async def queue(self, url: str) -> Queue:
         """The queue of a QueueUrl. Raises QueueDoesNotExist, what access control raises, and StoreUnavailable when the
         queue is unknown here and the store does not answer."""
-        return await self.queue_named(self.resolve_name(url))
+        queue = get_queue(self.engine, self.access, self.caller, self.action, url)
+        return await self.queue_named(self.resolve_name(url)) if queue is None else queue
 
     def resolve_name(self, url: str) -> QueueName:
         """Which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no

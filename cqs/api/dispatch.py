@@ -2,7 +2,9 @@
 
     negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► admit ────► act ──► encode
     families        origins            access           limiter        codec      admission   cqs.api.actions
-                    └─── `check`, shared with `cqs.api.pipeline` ─┘
+                    └────────────────── `check` ──────────────────┘
+
+`cqs.api.pipeline` takes the same steps: `check`, `open_call`, and `cqs.api.context.get_queue` for the queue.
 
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
@@ -33,6 +35,7 @@ from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
 from cqs.api.families import Family, negotiate
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
+from cqs.api.operations import Operation
 from cqs.api.protocol import other_services
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.request import SLICE_BYTES, STANDBY, VIEW, Client, Head, Reply, Request, RequestIds, index_headers
@@ -53,6 +56,7 @@ from cqs.errors import (
 from cqs.identity import Caller, Role
 from cqs.service.engine import Engine
 from cqs.service.receive import Delivery, drop_contents
+from cqs.shapes.shape import Shape
 from cqs.util.fair_semaphore import Permit
 from cqs.util.token_bucket import TokenBuckets
 
@@ -75,13 +79,19 @@ class FailureLog:
 
     def log(self, error: Exception, request_id: str, action: str) -> None:
         """Logs the failure with its traceback, and how many of its kind were suppressed before it."""
-        kind = type(error).__name__
+        self._write("request_failed", type(error).__name__, error, request_id=request_id, action=action)
+
+    def log_pipeline_failure(self, error: Exception, place: str, action: str) -> None:
+        """As `log`, for an unexpected error at that place of the pipeline."""
+        self._write("pipeline_failed", f"{place} {type(error).__name__}", error, place=place, action=action)
+
+    def _write(self, event: str, kind: str, error: Exception, **fields: str) -> None:
         if self._lines.take(kind, self._clock.now_ms()):
             self._suppressed[kind] += 1
             return
         suppressed = self._suppressed.pop(kind, 0)
         more = {"untold": suppressed} if suppressed else {}
-        _log.error("request_failed", request_id=request_id, action=action, exc_info=error, **more)
+        _log.error(event, **fields, exc_info=error, **more)
 
     def log_hint(self, error: SqsError, request_id: str, action: str) -> None:
         """SDKs show only the text of an error, so its hint is logged."""
@@ -161,11 +171,13 @@ class Dispatcher:
         self.admission = admission or Admission()
         self._catch_up = catch_up
         self._successor = successor
-        self._is_logging_requests = is_logging_requests
-        self.is_pipelined = engine.tuning.is_coalescing_on and not (is_logging_requests or is_standby)
+        self.is_logging_requests = is_logging_requests
+        self.is_pipelined = engine.tuning.is_coalescing_on and not is_standby
         """Whether `cqs.api.pipeline` may serve calls in its place."""
         self.pipelined_count = 0
         """The calls that have succeeded there."""
+        self.pipeline_failure_count = 0
+        """The unexpected errors there, after each of which it left calls to `dispatch`."""
         self._is_standby = is_standby
         self._exclusion = engine.cluster.membership.exclusion
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
@@ -194,6 +206,14 @@ class Dispatcher:
             self.rate_limiter.check(caller)
         return caller
 
+    def open_call(self, caller: Caller, family: Family, operation: Operation, given: Shape) -> Permit | None:
+        """Checks that the caller may use the action at all. Returns the call's permit, which is empty; None = it needs
+        no admission. Raises AccessDenied."""
+        if family.is_role_checked_first:
+            self.access.authorize_call(caller, operation.name)
+        row = operation.action
+        return None if row.admission == "urgent" else self.admission.create_permit(caller.account, row, given)
+
     async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
         """`caller`: what `check` returned, if the request has passed it. Never raises, except when cancelled."""
         head = index_headers(request.headers) if request.head is None else request.head
@@ -201,7 +221,6 @@ class Dispatcher:
         family, codec = negotiate(request, head, self._is_strict)
         request_id = self.request_ids.next()
         action = code = ""
-        context: Context | None = None
         permit: Permit | None = None
         try:
             if request.method == b"OPTIONS":
@@ -218,10 +237,8 @@ class Dispatcher:
                 action, row = operation.name, operation.action
                 if caller is _ANONYMOUS and row.resource != "token":  # The request named two actions.
                     raise MissingAuthenticationToken
-                if family.is_role_checked_first:
-                    self.access.authorize_call(caller, action)
-                if row.admission != "urgent":
-                    permit = self.admission.create_permit(caller.account, row, given)
+                permit = self.open_call(caller, family, operation, given)
+                if permit is not None:
                     size = weigh(row, given, len(request.body))
                     if size and not permit.try_acquire(size):
                         if len(request.body) <= UNCOUNTED_BYTES:
@@ -260,8 +277,8 @@ class Dispatcher:
             if permit is not None:
                 permit.resize(0)
         self._record(action, code, perf_counter_ns() - started_ns)
-        if self._is_logging_requests:
-            _log_request(request, reply, request_id, context)
+        if self.is_logging_requests:
+            log_request(request, request_id, action, caller, reply.status)
         return self._with_cors(reply, head) if b"origin" in head else reply
 
     def create_context(
@@ -287,9 +304,9 @@ class Dispatcher:
             return is_undone and bool(self._successor.explain_refusal(self))
         return isinstance(error, NotServing)
 
-    def reject(self, error: Exception, request: Request, took_ns: int = 0) -> Reply:
+    def reject(self, error: Exception, request: Request, took_ns: int = 0, caller: Caller | None = None) -> Reply:
         """The reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or it
-        failed in the pipeline."""
+        failed in the pipeline. `caller`: what `check` returned, if the request has passed it."""
         head = index_headers(request.headers) if request.head is None else request.head
         request_id = self.request_ids.next()
         family, codec = negotiate(request, head, self._is_strict)
@@ -298,7 +315,14 @@ class Dispatcher:
         refused = None if action else self._refuse_other_service(request, head, request_id)
         code, reply = refused or self._error_reply(family, codec, error, request_id, action)
         self._record(action, code, took_ns)
+        if self.is_logging_requests:
+            log_request(request, request_id, action, caller, reply.status)
         return self._with_cors(reply, head)
+
+    def record_pipeline_failure(self, error: Exception, place: str, action: str) -> None:
+        """Counts and logs an error that the pipeline did not expect at that place."""
+        self.pipeline_failure_count += 1
+        self._failures.log_pipeline_failure(error, place, action)
 
     def hold_answer(self, client: Client, key: Hashable, size: int, deliveries: list[Delivery] | None) -> None:
         """Counts an encoded answer under its call's key until it is written, and leaves no other copy of its
@@ -343,6 +367,7 @@ class Dispatcher:
         return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))
 
 
-def _log_request(request: Request, reply: Reply, request_id: str, context: Context | None) -> None:
-    action, account = ("", "") if context is None else (context.action, context.caller.account)
-    _log.debug("request", request_id=request_id, action=action, account=account, peer=request.peer, status=reply.status)
+def log_request(request: Request, request_id: str, action: str, caller: Caller | None, status: int) -> None:
+    """Writes the debug line of an answered request. `caller` None = it was not authenticated."""
+    account = "" if caller is None else caller.account
+    _log.debug("request", request_id=request_id, action=action, account=account, peer=request.peer, status=status)

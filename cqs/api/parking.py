@@ -63,11 +63,12 @@ class Parking(Generic[T]):
         return queue.uid in self._empty_ns and self._waiters.has_idle(queue.uid)
 
     def park(self, call: T, queue: Queue, account: str, client: Client, arrived_ns: int) -> None:
-        """Call it in the step in which the queue is recorded or known as empty. Raises as `Waiters.register`."""
+        """Call it in the step in which the queue is recorded or known as empty. Raises as `Waiters.register`. If it
+        raises, the call is not resumed."""
         waiter = self._waiters.register(queue.uid, account)
+        client.when_gone(waiter.end)
         self._parked[waiter] = Parked(call, queue, client, arrived_ns, waiter)
         waiter.on_interrupt = self._unpark_soon
-        client.when_gone(waiter.end)
         if waiter.is_over:
             waiter.interrupt()
 

@@ -15,6 +15,10 @@ The checks and rules are those of the dispatcher and the actions. A group that b
 that finds nothing, goes on in the dispatcher call by call; on one server, a long poll first stays for a moment
 (`parking`). So the texts of errors, and deadlines, exist only there, and both ways give the same responses
 (`tests/protocol/test_fast_path.py`).
+
+A group also goes on in the dispatcher if a bug raises while it is prepared; that is counted and logged. Preparing
+stores and takes nothing, and a group that has been started is never handed over for an unexpected error, so no call is
+performed twice.
 """
 
 from __future__ import annotations
@@ -29,20 +33,22 @@ from typing import Any, Protocol
 import msgspec
 
 from cqs import limits
-from cqs.api import parking, urls
+from cqs.api import parking
 from cqs.api.actions import batches, messages, parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.admission import weigh_entries
 from cqs.api.commit_delay import CommitDelay
-from cqs.api.dispatch import Dispatcher
+from cqs.api.context import get_queue
+from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
+from cqs.api.protocol.codec import REQUEST_ID
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.request import HELD, SLICE_BYTES, VIEW, Head, Reply, Request
 from cqs.auth.credentials import KeysOutdated
-from cqs.errors import CqsError, QueueDoesNotExist, RequestThrottled, SqsError
+from cqs.errors import CqsError, QueueDoesNotExist, SqsError
 from cqs.identity import Caller
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
@@ -59,11 +65,14 @@ MESSAGES_MAX = 40
 """Of a group, which is admitted as one call. So many of the largest size fit into the least memory for answers."""
 _RECEIVE = BY_NAME["ReceiveMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
+_BATCHES = ("SendMessageBatch", "DeleteMessageBatch")
 _OPERATIONS = {target: one for target, one in BY_TARGET.items() if one.name in (*_SENDS, *_DELETES, _RECEIVE.name)}
 _write_result = JsonCodec(is_query_mode=False).write_result
 """Results are the same in both modes."""
 _Output = Shape | CqsError | None
 """Of one call."""
+_Serving = Coroutine[object, None, None]
+"""Performs and answers calls, once it is started."""
 
 
 class Connection(Protocol):
@@ -131,7 +140,10 @@ class Pipeline:
             return False
         try:
             given: Any = operation.decoder.decode(body)
-        except Exception:  # The dispatcher meets the same error, and answers it.
+        except (ValueError, RecursionError):  # The dispatcher meets the same error, and answers it.
+            return False
+        except Exception as error:
+            self._dispatcher.record_pipeline_failure(error, "decode", operation.name)
             return False
         try:
             caller = self._dispatcher.check(request, head, SQS)
@@ -163,22 +175,31 @@ class Pipeline:
         sends: list[_Write] = []
         fifo_sends: list[_Write] = []
         deletes: list[_Write] = []
+        engine, dispatcher = self._engine, self._dispatcher
         for group in groups:
+            serving = None
             try:
-                queue = self._find_queue(group)
-                if group.operation is _RECEIVE:
-                    self._begin_receives(group, queue, started_ns)
-                elif group.operation.name not in _SENDS:
-                    self._begin_deletes(group, queue, deletes, started_ns)
+                operation, given = group.operation, group.calls[0].given
+                permit = dispatcher.open_call(group.caller, SQS, operation, given)
+                queue = get_queue(engine, dispatcher.access, group.caller, operation.name, given.queue_url)
+                if queue is None or queue.layout is not None:
+                    raise _NotJoinable
+                if operation is _RECEIVE:
+                    serving = self._prepare_receives(group, queue, permit, started_ns)
+                elif operation.name not in _SENDS:
+                    serving = self._prepare_deletes(group, queue, deletes, started_ns)
                 elif delay is None or not self._delay(group, queue, delay.get_s(queue.uid), started_ns):
                     if queue.pool is not None and len(group.calls) > 1:
                         groups += _split_off_keyed(group)
-                    elif queue.settings.is_fifo and not self._engine.cluster.is_standalone:
+                    elif queue.settings.is_fifo and not engine.cluster.is_standalone:
                         groups += _split_off_rest(group)
                     if group.calls:
-                        self._begin_sends(group, queue, fifo_sends if queue.settings.is_fifo else sends, started_ns)
-            except Exception:  # The dispatcher meets the same error, or waits.
-                self._dispatch_each(group)
+                        joined = fifo_sends if queue.settings.is_fifo else sends
+                        serving = self._prepare_sends(group, queue, permit, joined, started_ns)
+            except Exception as error:
+                self._fall_back(group, error, "prepare")
+            if serving is not None:
+                self._start(serving, [group])
         for writes, act in ((sends, self._send), (fifo_sends, self._send), (deletes, self._delete)):
             if writes:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
@@ -205,44 +226,32 @@ class Pipeline:
             group = self._delayed.pop(key)
         self._serve([group], started_ns, None)
 
-    def _start_alone(self, write: _Write, queue: Queue, acting: Awaitable[list[_Output]], started_ns: int) -> None:
+    def _commit_alone(self, write: _Write, queue: Queue, acting: Awaitable[list[_Output]], started_ns: int) -> _Serving:
         if self._commit_delay is not None:
             acting = self._commit_delay.observe(queue.uid, acting)
-        self._start(self._commit([write], acting, started_ns), [write.group])
+        return self._commit([write], acting, started_ns)
 
-    def _start(self, serving: Coroutine[object, None, None], groups: Sequence[_Group]) -> None:
+    def _start(self, serving: _Serving, groups: Sequence[_Group]) -> None:
         run = run_eagerly(serving, self._loop)
         for group in groups:
             for call in group.calls:
                 call.connection.run = run
 
-    def _find_queue(self, group: _Group) -> Queue:
-        """Raises _NotJoinable, and what access control raises."""
-        access, action = self._dispatcher.access, group.operation.name
-        name = urls.parse_queue_url(group.calls[0].given.queue_url)
-        queue = None if name is None else self._engine.registry.get(name)
-        if queue is None or queue.layout is not None:
-            raise _NotJoinable
-        access.authorize_call(group.caller, action)
-        access.authorize(group.caller, action, queue)
-        return queue
-
-    def _begin_receives(self, group: _Group, queue: Queue, started_ns: int) -> None:
+    def _prepare_receives(self, group: _Group, queue: Queue, permit: Permit | None, started_ns: int) -> _Serving | None:
+        """Returns what serves them; None = they are parked, or their clients are gone."""
         engine, first = self._engine, group.calls[0]
-        wish = messages.parse_receive(first.given, queue, group.caller, None)
+        wish = messages.parse_receive(first.given, queue, group.caller, permit)
         if not receive.is_joinable(engine, queue, wish, len(group.calls)):
             raise _NotJoinable
         is_long = receive.get_wait_ms(queue, wish) >= parking.WAIT_MS_MIN
         may_park = is_long and engine.tuning.is_local and not engine.waiters.is_draining
         if may_park and first.woken_for is None and self._parking.is_known_empty(queue):
             self._park(group, queue, started_ns)
-            return
+            return None
         for call in group.calls:
             if not call.request.client.is_client_there():
                 self._dispatch_each(_split_off(group, call))
-        if group.calls:
-            wish = msgspec.structs.replace(wish, permit=self._create_permit(group))
-            self._start(self._receive(group, queue, wish, may_park, started_ns), [group])
+        return self._receive(group, queue, wish, may_park, started_ns) if group.calls else None
 
     def _park(self, group: _Group, queue: Queue, started_ns: int) -> None:
         now_s = self._engine.clock.monotonic_s()
@@ -255,8 +264,8 @@ class Pipeline:
                 call.arrived_ns, call.parked_s = started_ns, now_s
             try:
                 self._parking.park(call, queue, call.caller.account, call.request.client, call.arrived_ns)
-            except RequestThrottled:
-                self._dispatch(call, call.caller)
+            except Exception as error:
+                self._fall_back(msgspec.structs.replace(group, calls=[call]), error, "park")
 
     def _measure_wait_ns(self, call: _Call) -> int:
         """The clock of a server for tests may jump ahead, or stand still."""
@@ -291,31 +300,41 @@ class Pipeline:
 
     def _poll_again(self, group: _Group, queue: Queue, started_ns: int) -> None:
         try:
-            self._begin_receives(group, receive.get_current(self._engine, queue), started_ns)
+            queue = receive.get_current(self._engine, queue)
+            permit = self._dispatcher.admission.create_permit(
+                group.caller.account, _RECEIVE.action, group.calls[0].given
+            )
+            serving = self._prepare_receives(group, queue, permit, started_ns)
         except QueueDoesNotExist as error:
             self._reject(group, error, started_ns)
-        except Exception:  # The dispatcher meets the same error, or waits.
-            self._dispatch_each(group)
+        except Exception as error:
+            self._fall_back(group, error, "poll_again")
+        else:
+            if serving is not None:
+                self._start(serving, [group])
 
-    def _begin_sends(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
-        """Adds them to `joined`, or starts them. A request is too small to break the rule for the size of a batch."""
+    def _prepare_sends(
+        self, group: _Group, queue: Queue, permit: Permit | None, joined: list[_Write], started_ns: int
+    ) -> _Serving | None:
+        """Adds them to `joined`, or returns what serves them. A request is too small to break the rule for the size of
+        a batch."""
         engine, inputs, request_bytes = self._engine, [], 0
         for call in group.calls:
             request_bytes += len(call.request.body)
             trace_header = find_trace_header(call.head)
             for entry in _list_entries(call) if group.is_batch else (call.given,):
                 inputs.append(send.check(engine, queue, messages.parse_message(engine, queue, entry, trace_header)))
-        permit = self._create_permit(group)
-        if not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):
+        is_joinable = send.is_joinable(engine, queue, is_fifo=queue.settings.is_fifo)
+        if permit is not None and not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):
             raise _NotJoinable
         write = _Write(group, (queue, group.caller.sender_id, inputs), permit)
-        if send.is_joinable(engine, queue, is_fifo=queue.settings.is_fifo):
-            joined.append(write)
-        else:
-            self._start_alone(write, queue, self._send([write]), started_ns)
+        if not is_joinable:
+            return self._commit_alone(write, queue, self._send([write]), started_ns)
+        joined.append(write)
+        return None
 
-    def _begin_deletes(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> None:
-        """Adds them to `joined`, or starts them."""
+    def _prepare_deletes(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> _Serving | None:
+        """Adds them to `joined`, or returns what serves them."""
         if group.is_batch:
             handles = [entry.receipt_handle for call in group.calls for entry in _list_entries(call)]
         else:
@@ -324,15 +343,10 @@ class Pipeline:
         if part is None:
             raise _NotJoinable
         write = _Write(group, part)
-        if self._engine.tuning.is_local:
-            joined.append(write)
-        else:
-            self._start_alone(write, queue, self._delete([write]), started_ns)
-
-    def _create_permit(self, group: _Group) -> Permit:
-        return self._dispatcher.admission.create_permit(
-            group.caller.account, group.operation.action, group.calls[0].given
-        )
+        if not self._engine.tuning.is_local:
+            return self._commit_alone(write, queue, self._delete([write]), started_ns)
+        joined.append(write)
+        return None
 
     async def _send(self, writes: Sequence[_Write]) -> list[_Output]:
         results = await send.send_all(self._engine, [write.part for write in writes])
@@ -415,9 +429,13 @@ class Pipeline:
                 record(action, "", now_ns - call.arrived_ns)
         else:
             record(action, "", now_ns - started_ns, len(calls))
-        self._dispatcher.pipelined_count += len(calls)
+        dispatcher = self._dispatcher
+        dispatcher.pipelined_count += len(calls)
+        if dispatcher.is_logging_requests:
+            for call, reply in zip(calls, replies, strict=True):
+                log_request(call.request, dict(reply.headers)[REQUEST_ID].decode(), action, call.caller, reply.status)
         for call, reply in zip(calls, replies, strict=True):
-            call.connection.answer(self._dispatcher.add_view(reply) if VIEW in call.head else reply)
+            call.connection.answer(dispatcher.add_view(reply) if VIEW in call.head else reply)
 
     def _reject(self, group: _Group, error: Exception, started_ns: int) -> None:
         if self._dispatcher.may_pass_on(error, group.operation.name):
@@ -426,7 +444,13 @@ class Pipeline:
         for call in _take_calls(group):
             self._pass_on_wakeup(call)
             took_ns = perf_counter_ns() - (call.arrived_ns or started_ns)
-            call.connection.answer(self._dispatcher.reject(error, call.request, took_ns))
+            call.connection.answer(self._dispatcher.reject(error, call.request, took_ns, call.caller))
+
+    def _fall_back(self, group: _Group, error: Exception, place: str) -> None:
+        """Leaves a group that has not been started to the dispatcher, which meets the same refusal, or waits."""
+        if not isinstance(error, (_NotJoinable, CqsError)):
+            self._dispatcher.record_pipeline_failure(error, place, group.operation.name)
+        self._dispatch_each(group)
 
     def _dispatch_each(self, group: _Group) -> None:
         for call in _take_calls(group):
@@ -447,9 +471,12 @@ class _NotJoinable(Exception):
 
 
 def _open_group(operation: Operation, caller: Caller, given: Any) -> _Group:
-    is_batch = hasattr(given, "entries")
-    count = limits.BATCH_ENTRIES_MAX if is_batch else getattr(given, "max_number_of_messages", None) or 1
-    return _Group(operation, caller, [], max(1, MESSAGES_MAX // count), is_batch)
+    if operation is _RECEIVE:
+        return _Group(operation, caller, [], max(1, MESSAGES_MAX // (given.max_number_of_messages or 1)), False)
+    is_batch = operation.name in _BATCHES
+    return _Group(
+        operation, caller, [], MESSAGES_MAX // limits.BATCH_ENTRIES_MAX if is_batch else MESSAGES_MAX, is_batch
+    )
 
 
 def _list_entries(call: _Call) -> Sequence[Any]:

@@ -378,6 +378,11 @@ CALLS_SHED = _declare("cqs_calls_shed_total", Kind.COUNTER, "Calls refused with 
 CALLS_PIPELINED = _declare(
     "cqs_calls_pipelined_total", Kind.COUNTER, "Sends, receives and deletes that were answered on the fast path."
 )
+PIPELINE_FAILURES = _declare(
+    "cqs_pipeline_failures_total",
+    Kind.COUNTER,
+    "Unexpected errors on the fast path, after which calls were served one by one; should be 0.",
+)
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(
     "cqs_unread_answers_cut_off_total",

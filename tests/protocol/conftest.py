@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.pipeline_failures import forbid_pipeline_failures, pipeline_failures  # noqa: F401
+
 OFTEN_S = 0.05
 
 
