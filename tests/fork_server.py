@@ -32,6 +32,7 @@ PRELOADED = (
     "cqs.commands.identity.user",
     "cqs.commands.queues.ls",
     "cqs.server",
+    "cqs.api.http.router",
     "cqs.admin.app",
     "cqs.cache.redis.connector",
     "cqs.store.cassandra.backend",
@@ -75,7 +76,7 @@ def prepare_command(link: socket.socket, streams: list[int]) -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, request["blocked"])
     ends_with_parent()()
     sys.orig_argv = request["command"]
-    sys.argv = sys.orig_argv[sys.orig_argv.index("cqs") :]
+    sys.argv = sys.orig_argv[sys.orig_argv.index("-m") + 1 :]
     sys.path[:1] = [os.getcwd(), *request["path"]]
     link.sendall(b"%d" % os.getpid())  # Raises if pytest has ended already.
     link.close()
@@ -103,7 +104,7 @@ def main() -> None:
         control.sendall(b"!")
         link, *streams = fork_on_request(control)
     prepare_command(socket.socket(fileno=link), streams)
-    runpy.run_module("cqs", run_name="__main__", alter_sys=True)
+    runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,11 @@ _READ_AT_START = re.compile(r"PYTHON(?!(SAFE)?PATH$)|LANG|LC_|LD_|TZ|SSL|OPENSSL
 """The variables that Python and the preloaded libraries read only once."""
 _LATE_PATHS = {str(ROOT), str(ROOT / "tests" / "compat" / "startup")}
 """Folders that have the same effect in PYTHONPATH when they are added after the imports."""
+_FORK_COMMANDS = (
+    CQS,
+    (sys.executable, "-P", "-m", "cqs"),
+    (sys.executable, "-m", "tests.console.browser.patient_server"),
+)
 _FORK_OPTIONS = {"stdin", "stdout", "stderr", "text", "cwd", "env", "start_new_session"}
 _forking = threading.Lock()
 _turns = cycle(range(2))
@@ -132,7 +137,7 @@ def _can_fork(words: list[str], options: dict[str, Any]) -> bool:
     return (
         sys.platform == "linux"
         and "PYTEST_CURRENT_TEST" in os.environ
-        and (words[:3] == [*CQS] or words[:4] == [sys.executable, "-P", "-m", "cqs"])
+        and any(tuple(words[: len(start)]) == start for start in _FORK_COMMANDS)
         and options.keys() <= _FORK_OPTIONS
         and (folder == ROOT or (folder.is_dir() and not (folder / "cqs" / "__init__.py").exists()))
         and set(_list_added_paths(env)) <= _LATE_PATHS
