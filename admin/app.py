@@ -47,6 +47,7 @@ from .security.forwarded import list_own_hosts
 
 _log = structlog.get_logger("cqs.console")
 _UNAVAILABLE = (StoreUnavailable, CacheUnavailable, OutcomeUnknown, ServiceUnavailable)
+_COMPILING = web.AppKey("compiling", asyncio.Lock)
 Reserve = Callable[[Hashable], Awaitable[Permit]]
 """Waits for memory to read a page of messages, in the line of that key. Raises Overloaded."""
 
@@ -54,7 +55,7 @@ Reserve = Callable[[Hashable], Awaitable[Permit]]
 def make_application(console: Console, receive: Receive, reserve: Reserve) -> web.Application:
     """The whole console; it expects paths that start with /ADMIN. `receive` reads the bodies of forms."""
     application = web.Application(middlewares=[_middleware], client_max_size=1)
-    application[CONSOLE] = console
+    application[CONSOLE], application[_COMPILING] = console, asyncio.Lock()
     undo.listen(console)
     log_in.listen(console)
     application.on_shutdown.append(_shut_down)
@@ -85,6 +86,7 @@ async def _to_root(request: web.Request) -> web.StreamResponse:
 async def _middleware(request: web.Request, handler: responses.Handler) -> web.StreamResponse:
     """Turns errors into pages, and adds the security headers to every response."""
     try:
+        await _compile_templates(request.app)
         response = await handler(request)
     except web.HTTPException as error:
         response = await responses.http_error(request, error)
@@ -97,6 +99,14 @@ async def _middleware(request: web.Request, handler: responses.Handler) -> web.S
         )
     headers.secure(response)
     return response
+
+
+async def _compile_templates(application: web.Application) -> None:
+    """The first visit waits for a thread to do it, so that the queues need not wait for any page's template."""
+    templates = application[CONSOLE].templates
+    async with application[_COMPILING]:
+        if not templates.is_compiled:
+            await asyncio.to_thread(templates.compile_all)
 
 
 def _http_status(error: CqsError) -> int:

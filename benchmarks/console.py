@@ -33,8 +33,8 @@ from benchmarks import proc
 from benchmarks.filling import ACCOUNT, fill
 from benchmarks.traffic import Traffic
 from cqs.admin.render.links import PREFIX
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from cqs.clock import SystemClock
 from cqs.config import Config
 from cqs.config.load import load
@@ -95,14 +95,15 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
     await cache.start()
     try:
         people = await load_identities(config, backend, clock)
-        lately = doors.build_console_listeners(config, clock)
+        lately = wiring.build_console_listeners(config, clock)
         engine = await wiring.engine_of(config, backend, cache, clock, rng, None, lately)
         await bootstrap.start(engine)
-        mounts = await doors.build_mounts(engine, store, people.accounts, config, lately, cache)
+        mounts = await doors.build_mounts(engine, await store.secret(), people.accounts, config, lately, cache)
         took: list[float] = []
         for application in mounts.values():
             application.middlewares.insert(0, _stopwatch(took))
-        app = HttpServer(Site(wiring.build_dispatcher(engine, people.credentials, config), mounts=mounts))
+        dispatcher = wiring.build_dispatcher(engine, people.credentials, config)
+        app = HttpServer(Site(dispatcher, build_mounts=lambda: asyncio.sleep(0, mounts)))
         sockets = open_sockets(config.listening, is_checked=False)
         await app.start(sockets)
         loops = [asyncio.create_task(loop) for loop in build_loops(engine)]

@@ -29,13 +29,13 @@ import uvloop
 
 from cqs.api.http.connection import Connection
 from cqs.api.http.fast_path import FastConnection, FastPath
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from cqs.client.signer import Keys, sign_headers
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.node import bootstrap
-from cqs.runtime import backends, gc_tuning, mounts, wiring
+from cqs.runtime import backends, gc_tuning, wiring
 from cqs.runtime.identities import load_identities
 
 URL = "http://127.0.0.1:9324/000000000000/hot"
@@ -192,7 +192,7 @@ async def measure(flags: dict[str, object], options: argparse.Namespace) -> None
         await journal.open()
     people = await load_identities(config, backend, clock)
     engine = await wiring.engine_of(
-        config, backend, cache, clock, rng, journal, mounts.build_console_listeners(config, clock)
+        config, backend, cache, clock, rng, journal, wiring.build_console_listeners(config, clock)
     )
     await bootstrap.start(engine)
     dispatcher, bounds = wiring.build_dispatcher(engine, people.credentials, config), wiring.build_http_limits(config)

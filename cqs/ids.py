@@ -19,8 +19,10 @@ import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from itertools import pairwise
+from typing import TYPE_CHECKING
 
-from cqs.clock import Clock
+if TYPE_CHECKING:
+    from cqs.clock import Clock  # It imports asyncio, which SQLite's writer process does without.
 
 COUNTER_BITS, ROW_BITS, INCARNATION_BITS = 20, 10, 50
 END = 1 << 122

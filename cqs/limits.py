@@ -64,8 +64,10 @@ GROUP_OR_DEDUP_ID = re.compile(r"[!-~]{1,128}")
 """MessageGroupId, MessageDeduplicationId, ReceiveRequestAttemptId: printable ASCII without space."""
 ATTRIBUTE_NAME = re.compile(r"(?!(?i:aws\.|amazon\.))(?!\.)(?!.*\.\.)[\w.-]{1,256}(?<!\.)")
 """Letters and digits of any script: SQS documents only ASCII, but accepts more."""
-ATTRIBUTE_TYPE = re.compile("(String|Number|Binary)(\\.[\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]+)?")
-BAD_CHARACTER = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_NOT_IN_XML = r"\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff"
+"""A class of the allowed characters would take thirty times as long to compile."""
+ATTRIBUTE_TYPE = re.compile(rf"(String|Number|Binary)(\.[^{_NOT_IN_XML}]+)?")
+BAD_CHARACTER = re.compile(f"[{_NOT_IN_XML}]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""
 REQUIRE_LEASE = "cqs.require-lease"
 """A receive that names this message attribute fails on a queue with single delivery."""

@@ -15,7 +15,7 @@ import contextlib
 import random
 import signal
 import socket
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -25,8 +25,8 @@ import uvloop
 
 from cqs.api.access_check import read_engine
 from cqs.api.admission import Admission
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Mounts, Site
 from cqs.auth.key_ring import KeyRing
 from cqs.changes.copier import ChangeCopier
 from cqs.changes.log import FOLDER, Actor, Via
@@ -34,7 +34,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.config.data_dir import resolve_data_dir
-from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CannotStart, ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.journal.journal import Journal
 from cqs.journal.uploader import Uploader
@@ -49,15 +49,14 @@ from cqs.runtime import (
     declared_queues,
     declared_topics,
     declared_users,
+    deferred,
     gc_tuning,
     logs,
-    mounts,
     open_files,
     standby,
     wiring,
 )
 from cqs.runtime.banner import Banner, announce
-from cqs.runtime.gateway import HAND_OVER_S, Gateway
 from cqs.runtime.identities import AuthServices, build_configured_cipher, load_identities
 from cqs.runtime.key_watch import KeyWatch
 from cqs.runtime.readiness import Readiness
@@ -66,7 +65,6 @@ from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
-from cqs.runtime.webhook_client import WebhookClient
 from cqs.service import revisibility
 from cqs.service.datacenters import reconciliation
 from cqs.service.datacenters.identities import reload_identities
@@ -81,13 +79,18 @@ from cqs.service.webhooks.sender import Outlet
 from cqs.store.backend import Backend
 from cqs.store.election import Election, Fitness
 from cqs.util.aio import wait_for_any
+from cqs.util.imports import import_all
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
+    from cqs.runtime.gateway import Gateway
     from cqs.tracing import Tracing
 
 RETRY_S = 1.0
+LOAD_DELAY_S = 1.0
+"""After its start, a server loads its deferred parts this late unless a request needs them. So a broken one ends it
+while somebody is watching, and an upgrade of its files can't mix two versions in one process."""
 _NOT_APPLIED = "Declared queues or topics were not applied: "
 _log = structlog.get_logger("cqs.server")
 
@@ -109,7 +112,8 @@ def run(loaded: Loaded[Config]) -> int:
 
 
 def prepare_process(loaded: Loaded[Config]) -> Certificate | None:
-    """Sets up the log and the limit on open files, and loads the certificate. Raises ConfigError."""
+    """Sets up the log and the limit on open files, and loads the certificate. Raises ConfigError, CannotStart."""
+    deferred.check_installed()
     config = loaded.config
     logging = config.logging
     logs.set_up(logging.log_level, logging.log_format)
@@ -155,6 +159,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
     """Serves in several processes. A private Redis belongs to this process, and all workers use it."""
     config = loaded.config
     check_workers(config)
+    import_all(*deferred.MODULES)  # The workers share them.
     spawned = backends.start_private_redis(config)
     shared = backends.resolve_private_redis(loaded, spawned)
 
@@ -247,10 +252,10 @@ class _Server:
     backend: Backend
     engine: Engine
     auth: AuthServices
-    mounts: mounts.Mounts
+    build_mounts: Callable[[], Awaitable[Mounts]]
     tracing: Tracing | None
     readiness: Readiness
-    webhook_client: WebhookClient
+    webhook_client: deferred.DeferredWebhookClient
     journal: Journal | None
     reloader: declared_users.Reloader
     admission: Admission
@@ -305,6 +310,8 @@ async def serve(
 
 async def _serve_pair(process: _Process, backend: Backend, election: Election) -> int:
     """Takes calls from when it has joined the election, and until a little after it has left its last term."""
+    from cqs.runtime.gateway import Gateway
+
     loaded, gateway = process.loaded, Gateway(process.loaded.config, backend, election, process.certificate)
 
     async def announce_stop() -> None:
@@ -361,13 +368,15 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
         parts = gateway.peers, pair.changes, certificate, process.uploader, keys
         return " ".join(part.trouble for part in parts if part is not None and part.trouble)
 
-    banner = mounts.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
+    banner = wiring.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))
     _log.info("standing_by", reason=gateway.refuse())
     await standby.wait_for_term(config, backend, pair.election, find_trouble)
 
 
 async def _serve_term(process: _Process, backend: Backend, pair: _Pair) -> int:
+    from cqs.runtime.gateway import HAND_OVER_S
+
     election = pair.election
 
     async def hold() -> None:
@@ -405,7 +414,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         process.worker,
     )
     config, store, rng = loaded.config, backend.store, random.Random()
-    webhook_client = wiring.build_webhook_client(config)
+    webhook_client = deferred.DeferredWebhookClient(config)
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
     cache = backends.CacheServers(config, clock, rng)
@@ -421,7 +430,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, backend, SystemClock())
         sealing = await open_sealing(config, backend, auth.accounts)
-        lately = mounts.build_console_listeners(config, clock)
+        lately = wiring.build_console_listeners(config, clock)
         engine = await wiring.engine_of(
             config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.key_ring, sealing
         )
@@ -464,9 +473,16 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             readiness.sources["shared change log"] = lambda: pair.changes.trouble
         engine.metrics.list_troubles = readiness.list_first_texts
         admission = wiring.build_admission(config)
-        mounted = await mounts.build_mounts(
-            engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles, admission
-        )
+        secret = await store.secret()
+
+        async def build_mounts() -> Mounts:
+            await asyncio.to_thread(import_all, *deferred.MODULES)
+            from cqs.runtime import mounts
+
+            return await mounts.build_mounts(
+                engine, secret, auth.accounts, config, lately, cache, lambda: readiness.troubles, admission
+            )
+
         if rpc is not None:
             await rpc.start()
             await drain.join(engine)
@@ -477,7 +493,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             backend,
             engine,
             auth,
-            mounted,
+            build_mounts,
             tracing,
             readiness,
             webhook_client,
@@ -526,7 +542,10 @@ async def _run(server: _Server, stop: Shutdown) -> int:
                 loop.cancel()
     except ExceptionGroup as died:
         for error in died.exceptions:
-            _log.critical("loop_died", exc_info=error)
+            if isinstance(error, CannotStart):
+                _log.critical("start_failed", reason=str(error), exc_info=error.__cause__)
+            else:
+                _log.critical("loop_died", exc_info=error)
         return 1
     return 0
 
@@ -543,17 +562,18 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         why_not_accepting=gateway.explain_not_accepting if gateway else None,
         troubles=lambda: server.readiness.troubles,
         is_shedding=bool if engine.cluster.is_standalone else server.readiness.is_shedding,
-        mounts=server.mounts,
+        build_mounts=server.build_mounts,
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),
-        front=mounts.console_url(config, "").removeprefix("/"),
+        front=wiring.console_url(config, "").removeprefix("/"),
     )
     site = process.extend_site(site)
     http = gateway.http if gateway else HttpServer(site, limits=wiring.build_http_limits(config))
     wiring.watch_http(engine, http)
     async with gateway.serve_term(site) if gateway else _listen(http, engine, process):
-        banner = mounts.build_banner(engine, config, server.backend.location, process.sockets[0].getsockname()[1])
+        banner = wiring.build_banner(engine, config, server.backend.location, process.sockets[0].getsockname()[1])
         process.on_serving(engine, replace(banner, role=role))
         if pair is None:
+            await stop.interrupts(http.load(LOAD_DELAY_S))
             await stop.requested.wait()
         else:
             _log.info("active", takeovers=pair.election.takeovers)
@@ -566,7 +586,8 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
 async def _listen(http: HttpServer, engine: Engine, process: _Process) -> AsyncIterator[None]:
     tls = None if process.certificate is None else process.certificate.context
     stop_s_max = process.loaded.config.bounds.stop_timeout_ms / 1_000
-    await http.start(process.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=process.worker is not None)
+    is_shared = process.worker is not None  # Workers ask each other's mounts, so those must be there.
+    await http.start(process.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=is_shared, is_lazy=not is_shared)
     try:
         yield
     finally:

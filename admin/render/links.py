@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import lru_cache
+from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlencode
-
-from aiohttp import web
 
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.topic import Topic, TopicName
 
 from .assets import Assets
+
+if TYPE_CHECKING:
+    from aiohttp import web
 
 PREFIX = "/ADMIN"
 _FORWARDED_PREFIX = re.compile(r"(/[A-Za-z0-9._~-]{1,64}){1,8}")

@@ -56,9 +56,11 @@ def open_bytecode_cache() -> FileSystemBytecodeCache | None:
 
 
 class Templates:
-    """Compiles each template at its first use, in up to 0.1 s. All of them would delay a start by a second."""
+    """The console's templates. Without the cache, compiling them all takes a second, so a start leaves that to
+    `compile_all` or to their first use."""
 
     def __init__(self) -> None:
+        self.is_compiled = False
         self._environment = Environment(
             loader=FileSystemLoader(TEMPLATES),
             bytecode_cache=open_bytecode_cache(),
@@ -74,6 +76,12 @@ class Templates:
         self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
+
+    def compile_all(self) -> None:
+        """Compiles the templates, so that no page has to. Any thread may call it."""
+        for name in self._environment.list_templates(["html"]):
+            self._environment.get_template(name)
+        self.is_compiled = True
 
     def page(self, name: str, values: Mapping[str, object]) -> str:
         """The whole page."""

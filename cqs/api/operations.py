@@ -8,7 +8,7 @@ behaves as on AWS.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from functools import wraps
+from functools import cached_property, wraps
 from typing import Any, get_type_hints
 
 import msgspec
@@ -42,7 +42,7 @@ TARGET_PREFIX = "AmazonSQS."
 Act = Callable[[Any, Any], Awaitable[Shape | None]]
 
 
-class Operation(msgspec.Struct, frozen=True):
+class Operation(msgspec.Struct, frozen=True, dict=True):
     """One action: how its input is decoded, and the function that performs it."""
 
     name: str
@@ -50,7 +50,11 @@ class Operation(msgspec.Struct, frozen=True):
     input: type[Shape]
     output: type[Shape] | None
     act: Act
-    decoder: msgspec.json.Decoder[Shape]
+
+    @cached_property
+    def decoder(self) -> msgspec.json.Decoder[Shape]:
+        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5."""
+        return msgspec.json.Decoder(self.input, strict=False)
 
 
 def name_action(act: Act) -> str:
@@ -69,8 +73,8 @@ def _with_recording(name: str, act: Act) -> Act:
 
 
 def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str = "") -> Operation:
-    """Derives input and output from the function's signature, and the name too unless it is given. The decoder reads
-    `5.0` and `"5"` as 5. Raises LookupError."""
+    """Derives input and output from the function's signature, and the name too unless it is given. Raises
+    LookupError."""
     name = name or name_action(act)
     if name not in table:
         raise LookupError(f"{name} has no row: add one to its family's table in cqs/action_table.py.")
@@ -82,7 +86,6 @@ def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str =
         input=hints["request"],
         output=None if output is type(None) else output,
         act=_with_recording(name, act) if table[name].effect == "logged" else act,
-        decoder=msgspec.json.Decoder(hints["request"], strict=False),
     )
 
 

@@ -6,7 +6,7 @@ counters themselves are read while they grow: each value is right, and none ever
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 
 import msgspec
 from prometheus_client import CollectorRegistry, PlatformCollector, ProcessCollector
@@ -17,28 +17,14 @@ from prometheus_client.registry import Collector
 
 from cqs.metrics import declarations as d
 from cqs.metrics import queue_text
-from cqs.metrics.depths import Depth
 from cqs.metrics.histogram import Histogram
 from cqs.metrics.node import NodeMetrics
+from cqs.metrics.snapshot import Snapshot
 from cqs.metrics.timed import LayerTimes
-from cqs.metrics.topics import TopicStats
-from cqs.topic import TopicName
 
 _PROCESS = CollectorRegistry()
 ProcessCollector(registry=_PROCESS)
 PlatformCollector(registry=_PROCESS)
-
-
-class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """The values that a scrape read in the loop."""
-
-    now_ms: int
-    depths: list[Depth] | None
-    """Of the admitted queues, and the rest as one named `_other`; None = another node exports them."""
-    watched: dict[d.Metric, float]
-    gauges: Mapping[d.Metric, Mapping[tuple[str, ...], float]] = {}
-    """Those with labels: their series by the labels' values."""
-    topics: Sequence[tuple[TopicName, TopicStats]] = ()
 
 
 class NodeCollector(Collector):

@@ -31,10 +31,10 @@ from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.metrics import declarations as d
 from cqs.metrics import histogram
-from cqs.metrics.collector import Snapshot
 from cqs.metrics.depths import Depth, age_s
 from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
+from cqs.metrics.snapshot import Snapshot
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.node import kept_counts, stalls
 from cqs.queue import Queue, QueueName

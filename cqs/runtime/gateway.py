@@ -29,8 +29,8 @@ from cqs.api.forwarding.peers import Peers
 from cqs.api.forwarding.relay import Dispatch, Passed, Relay
 from cqs.api.http.certificate_page import MOUNTS as CERTIFICATE_MOUNTS
 from cqs.api.http.responses import SERVER
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Mounts, Site
 from cqs.api.request import STANDBY, Reply, Request
 from cqs.clock import SystemClock
 from cqs.config import Config
@@ -95,9 +95,9 @@ class Gateway:
             wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
             why_not_ready=self.refuse,
             why_not_accepting=self.explain_not_accepting,
-            mounts=self._build_mounts(engine),
+            build_mounts=self._build_mounts,
             facts={"auth": config.security.auth, "role": "standby"},
-            front=mounts.console_url(config, "").removeprefix("/"),
+            front=wiring.console_url(config, "").removeprefix("/"),
         )
         host = Host(self.peer_key, lambda: certificate.fingerprint if certificate else b"", self._is_serving)
         self.http = HttpServer(site, limits=self._limits, host=host if self.peer_key else None)
@@ -116,11 +116,11 @@ class Gateway:
             self._partition.check(is_serving=self._is_serving(), is_holding=self._relay.held_count > 0)
             await asyncio.sleep(WATCH_S)
 
-    def _build_mounts(self, engine: Engine) -> dict[str, web.Application]:
+    async def _build_mounts(self) -> Mounts:
         config = self._config
-        own = mounts.build_metrics_mounts(engine, config)
+        own = mounts.build_metrics_mounts(self.engine, config)
         limits = replace(self._limits, body_bytes_max=max(self._limits.body_bytes_max, mounts.FORM_BYTES_MAX))
-        prefixes = filter(None, (mounts.console_url(config, ""), *CERTIFICATE_MOUNTS))
+        prefixes = filter(None, (wiring.console_url(config, ""), *CERTIFICATE_MOUNTS))
         relay = self._relay if self.peer_key else None
         return own | {prefix: build_forwarding_app(relay, limits, self._show_refusal) for prefix in prefixes}
 
@@ -216,7 +216,7 @@ class Gateway:
     def _show_refusal(self) -> web.Response:
         """In place of the console. It needs no login, since it tells little more than /ready."""
         urls = [one.url for one in self._election.servers if one.is_active and not one.is_me]
-        links = [mounts.console_url(self._config, url) for url in urls if url.startswith(("http://", "https://"))]
+        links = [wiring.console_url(self._config, url) for url in urls if url.startswith(("http://", "https://"))]
         text = "".join(f'<p><a href="{html.escape(link)}">Open its console</a></p>' for link in links if link)
         reason = html.escape(f"{self.refuse()} {self.peers.explain_cut_off()}".rstrip())
         name, value = map(bytes.decode, STANDBY)

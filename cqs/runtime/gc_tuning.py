@@ -30,7 +30,6 @@ class _Freezer:
         self._is_full_scan_next = False
 
     def begin(self) -> None:
-        gc.unfreeze()
         gc.collect()
         gc.freeze()
         self._frozen_count = gc.get_freeze_count()
@@ -66,4 +65,5 @@ def freeze_survivors() -> None:
 def collect_frozen() -> None:
     """Scans what was set aside now: call it when much of that has become garbage with cycles."""
     if _freezer.collected in gc.callbacks:
+        gc.unfreeze()
         _freezer.begin()

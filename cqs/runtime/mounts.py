@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import platform
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from aiohttp import web
 
 from cqs import __version__
 from cqs.admin.app import make_application
-from cqs.admin.console import About, make_console
+from cqs.admin.console import About, Resources, make_console
 from cqs.admin.forms.message import FORM_BYTES_MAX as FORM_BYTES_MAX
 from cqs.admin.forms.parse import BadInput, TooLarge
 from cqs.admin.render.links import PREFIX
@@ -22,20 +23,14 @@ from cqs.api.http.body import open_body
 from cqs.api.http.certificate_page import build_certificate_apps
 from cqs.api.http.limits import DEFAULT_LIMITS
 from cqs.api.http.metrics_page import build_metrics_apps
+from cqs.api.http.site import Mounts
 from cqs.auth.accounts import Accounts
-from cqs.clock import Clock
 from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ServiceUnavailable
-from cqs.node import statistics
 from cqs.runtime import wiring
 from cqs.runtime.backends import CacheServers
-from cqs.runtime.banner import Banner
-from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
-from cqs.store.interface import Store
-
-Mounts = Mapping[str, web.Application]
 
 
 class FormUpload:
@@ -63,34 +58,6 @@ class FormUpload:
         self._body.release()
 
 
-def build_console_listeners(config: Config, clock: Clock) -> list[RecentEvents]:
-    """The event listener that feeds the console's recent history; none without a console."""
-    return [RecentEvents(clock)] if config.monitoring.is_console else []
-
-
-def console_url(config: Config, endpoint: str) -> str:
-    """The console's URL for a server at this endpoint; "" if it is off."""
-    return endpoint + PREFIX if config.monitoring.is_console else ""
-
-
-def build_banner(engine: Engine, config: Config, location: str, port: int) -> Banner:
-    """The startup facts of a server on this port."""
-    endpoint = local_url(config.listening, port)
-    # A certificate has the public name, but rarely the local address.
-    public_url = config.listening.public_url.rstrip("/") if endpoint.startswith("https:") else ""
-    return Banner(
-        endpoint=endpoint,
-        data=location,
-        auth=config.security.auth,
-        region=config.behaviour.region,
-        account=config.behaviour.account,
-        queue_count=statistics.compute_totals(engine).queues,
-        console=console_url(config, public_url or endpoint),
-        is_local=is_local(config.listening),
-        public_url=public_url,
-    )
-
-
 def build_metrics_mounts(engine: Engine, config: Config) -> dict[str, web.Application]:
     wanted = config.monitoring
     return build_metrics_apps(engine, wiring.build_origins(config), wanted.metrics_token) if wanted.is_metrics else {}
@@ -98,7 +65,7 @@ def build_metrics_mounts(engine: Engine, config: Config) -> dict[str, web.Applic
 
 async def build_mounts(
     engine: Engine,
-    store: Store,
+    secret: bytes,
     accounts: Accounts,
     config: Config,
     lately: list[RecentEvents],
@@ -106,14 +73,13 @@ async def build_mounts(
     troubles: Callable[[], Sequence[str]] = tuple,
     admission: Admission | None = None,
 ) -> Mounts:
-    """The applications that the settings enable; `troubles`: what the server does without, as sentences. Raises
-    StoreUnavailable."""
+    """The applications that the settings enable; `troubles`: what the server does without, as sentences.
+    `secret` is the store's."""
     mounts = build_metrics_mounts(engine, config)
     mounts |= build_certificate_apps(engine.signing_keys, engine.tuning.certificate_base_url)
     if lately:
-        console = make_console(
-            engine, accounts, await store.secret(), _about(engine, config, cache, troubles), recent_events=lately[0]
-        )
+        about, resources = _about(engine, config, cache, troubles), await asyncio.to_thread(Resources)
+        console = make_console(engine, accounts, secret, about, recent_events=lately[0], resources=resources)
         mounts[PREFIX] = make_application(console, FormUpload, (admission or Admission()).reserve_page)
     return mounts
 

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 import structlog
 
 from cqs import __version__
+from cqs.admin.render.links import PREFIX
+from cqs.admin.state.recent_events import RecentEvents
 from cqs.api.admission import Admission
 from cqs.api.auth.authenticator import Mode, Proxies, build_access
 from cqs.api.auth.cors import Origins, Unsigned
@@ -71,12 +73,13 @@ from cqs.metrics.declarations import (
 )
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
+from cqs.node import statistics
 from cqs.receipt import Receipts
 from cqs.runtime import backends
 from cqs.runtime.backends import CacheServers
+from cqs.runtime.banner import Banner
 from cqs.runtime.open_files import cap_connections, count_spare
-from cqs.runtime.sockets import is_local
-from cqs.runtime.webhook_client import WebhookClient
+from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
 from cqs.store.backend import Backend
@@ -84,6 +87,7 @@ from cqs.store.interface import LocalStore, Store
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
 
 if TYPE_CHECKING:
+    from cqs.runtime.webhook_client import WebhookClient
     from cqs.tracing import Tracing
 
 
@@ -320,7 +324,9 @@ def build_webhook_hosts(config: Config) -> AllowedHosts:
 
 
 def build_webhook_client(config: Config) -> WebhookClient:
-    """Raises ConfigError."""
+    """Builds the client for webhooks, which imports aiohttp. Raises ConfigError."""
+    from cqs.runtime.webhook_client import WebhookClient
+
     wanted = config.notifications
     ca_file = str(with_home(wanted.webhook_ca)) if wanted.webhook_ca else ""
     return WebhookClient(build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
@@ -416,4 +422,32 @@ def build_http_limits(config: Config) -> HttpLimits:
         connections_max=cap_connections(bounds.connections_max),
         files_max=count_spare(),
         connections_per_address_max=bounds.connections_per_address_max,
+    )
+
+
+def build_console_listeners(config: Config, clock: Clock) -> list[RecentEvents]:
+    """The event listener that feeds the console's recent history; none without a console."""
+    return [RecentEvents(clock)] if config.monitoring.is_console else []
+
+
+def console_url(config: Config, endpoint: str) -> str:
+    """The console's URL for a server at this endpoint; "" if it is off."""
+    return endpoint + PREFIX if config.monitoring.is_console else ""
+
+
+def build_banner(engine: Engine, config: Config, location: str, port: int) -> Banner:
+    """The startup facts of a server on this port."""
+    endpoint = local_url(config.listening, port)
+    # A certificate has the public name, but rarely the local address.
+    public_url = config.listening.public_url.rstrip("/") if endpoint.startswith("https:") else ""
+    return Banner(
+        endpoint=endpoint,
+        data=location,
+        auth=config.security.auth,
+        region=config.behaviour.region,
+        account=config.behaviour.account,
+        queue_count=statistics.compute_totals(engine).queues,
+        console=console_url(config, public_url or endpoint),
+        is_local=is_local(config.listening),
+        public_url=public_url,
     )

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated, Any, Generic, TypeVar
 
 import msgspec
-import structlog
 
 from cqs.features import LAST_FORMAT, list_used
 from cqs.layout import SHARDS_MAX, derive_uid
@@ -25,7 +24,6 @@ from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
-_log = structlog.get_logger("cqs.store")
 
 
 class _Wrapped(msgspec.Struct):
@@ -90,6 +88,8 @@ class Definitions(Generic[T]):
             except Unreadable as error:
                 reason = str(error)
                 if self._told.get(tuple(key)) != reason:
+                    import structlog  # SQLite's writer process uses this module, and starts twice as fast without it.
+
                     self._told[tuple(key)] = reason
-                    _log.error("definition_not_read", reason=reason)
+                    structlog.get_logger("cqs.store").error("definition_not_read", reason=reason)
         return found

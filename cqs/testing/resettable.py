@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 
 import uvloop
 
-from cqs.api.http.router import Site
+from cqs.api.http.site import Mounts, Site
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
 from cqs.runtime.banner import Banner, announce
@@ -23,7 +23,6 @@ from cqs.server import build_reload, prepare_process, serve
 from cqs.service import revisibility
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
-from cqs.testing.routes import build_routes
 
 ADVANCE_S_MAX = 10 * 365 * 86_400
 """In total. Far beyond any retention, and well within the time that a message's address can hold."""
@@ -141,8 +140,14 @@ class ResettableServer:
     def _add_routes(self, site: Site) -> Site:
         instance, listening = self._instance, self._loaded.config.listening
         instance.engine = site.dispatcher.engine
-        routes = build_routes(instance, is_allowed=listening.is_open_to_network or is_local(listening))
-        return replace(site, mounts={**site.mounts, **routes}, on_stop=instance.closed.set)
+
+        async def build_mounts() -> Mounts:
+            from cqs.testing.routes import build_routes
+
+            routes = build_routes(instance, is_allowed=listening.is_open_to_network or is_local(listening))
+            return {**await site.build_mounts(), **routes}
+
+        return replace(site, build_mounts=build_mounts, on_stop=instance.closed.set)
 
 
 async def _catch_up(engine: Engine) -> None:

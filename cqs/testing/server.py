@@ -41,7 +41,7 @@ class Server:
     With `sts`, `environ` also sends all STS calls here, although only GetCallerIdentity is answered.
 
     The file's `host`, `port`, `public_url` and `console` are ignored; pass them as keywords. `console=True` serves
-    /ADMIN, and makes resets slower. Settings for other storage backends are refused.
+    /ADMIN. Settings for other storage backends are refused.
     """
 
     def __init__(self, *, sts: bool = False, **settings: object) -> None:

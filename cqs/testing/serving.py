@@ -11,14 +11,17 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-import uvloop
+from cqs.util.imports import importing_server
 
-from cqs.config import Config, Loaded, load
-from cqs.config.settings import settings
-from cqs.config.testing import QUICK_RESET, REQUIRED
-from cqs.errors import ConfigError, CqsError
-from cqs.runtime.banner import Banner
-from cqs.testing.resettable import ResettableServer
+with importing_server():
+    import uvloop
+
+    from cqs.config import Config, Loaded, load
+    from cqs.config.settings import settings
+    from cqs.config.testing import QUICK_RESET, REQUIRED
+    from cqs.errors import ConfigError, CqsError
+    from cqs.runtime.banner import Banner
+    from cqs.testing.resettable import ResettableServer
 
 _FIXED = REQUIRED | {"data_dir": None, "postgres": None}
 _DEFAULTS = QUICK_RESET | {"host": "127.0.0.1", "port": 0, "public_url": ""}

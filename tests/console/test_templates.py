@@ -6,15 +6,18 @@ import os
 import shutil
 import sys
 import tempfile
+import threading
 from pathlib import Path
 from typing import Any
 
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
+from cqs.admin.console import Resources
 from cqs.admin.render import templates
 from cqs.admin.render.formats import FILTERS
 from cqs.admin.render.templates import TEMPLATES, Templates, open_bytecode_cache
+from tests.console.desk import make_desk
 from tests.integration.process import serving
 
 pytestmark = pytest.mark.slow
@@ -117,13 +120,16 @@ def test_every_template_of_the_console_is_cached(directory: Path) -> None:
 
 
 @pytest.mark.extended
-def test_a_server_compiles_only_the_pages_that_are_visited(directory: Path) -> None:
+def test_a_server_compiles_its_pages_at_the_first_visit_and_not_before(directory: Path) -> None:
     with serving("--in-memory", TMPDIR=str(directory), PYTHONDONTWRITEBYTECODE="") as server:
+        assert server.get("/ready")[0] == 200
         at_start = len(cached(directory))
         assert server.get("/ADMIN/")[0] == 200
         server.stop()
 
-    assert 0 < at_start < len(cached(directory)) < len(list(TEMPLATES.rglob("*.html"))) / 4
+    count = len(list(TEMPLATES.rglob("*.html")))
+    assert 0 < at_start < count / 4
+    assert len(cached(directory)) == count
 
 
 def test_no_filter_runs_while_a_template_is_compiled() -> None:
@@ -137,3 +143,17 @@ def test_no_filter_runs_while_a_template_is_compiled() -> None:
         environment.compile((TEMPLATES / name).read_text(), name)
 
     assert ran == []
+
+
+async def test_a_first_visit_compiles_no_template_in_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    resources, threads, load = Resources(), [], FileSystemLoader.load
+    monkeypatch.setattr("tests.console.desk._resources", lambda: resources)
+    monkeypatch.setattr(FileSystemLoader, "load", lambda *given: threads.append(threading.get_ident()) or load(*given))
+    desk = await make_desk()
+    try:
+        assert (await desk.get("/")).status == 200
+    finally:
+        await desk.client.close()
+
+    assert threads
+    assert threading.get_ident() not in threads

@@ -29,8 +29,8 @@ from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
 from cqs.api.http.limits import HttpLimits
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.cache.interface import Entry, QueueCache, Residency, Revealed, Taken, TakeRequest

@@ -24,6 +24,7 @@ def run_pytest(tmp_path):
     (metadata / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {project['name']}\nVersion: 0\n")
     entries = [f"{name} = {module}" for name, module in project["entry-points"]["pytest11"].items()]
     (metadata / "entry_points.txt").write_text("\n".join(["[pytest11]", *entries]))
+    (metadata / "RECORD").write_text("cqs/__init__.py,,\n")
 
     def run(tests, *arguments, code=0, **env):
         (tmp_path / "test_user.py").write_text(tests)
@@ -105,6 +106,18 @@ def test_modules():
     ours = {name for name in sys.modules if name.partition(".")[0] == "cqs"}
     assert ours == {"cqs", "cqs.errors", "cqs.testing", "cqs.testing.plugin", "cqs.testing.server"}
     assert not {"aiohttp", "msgspec", "structlog", "uvloop"} & sys.modules.keys()
+"""
+
+    assert run_pytest(tests).startswith("1 passed")
+
+
+def test_pytest_rewrites_the_assertions_of_the_user_and_not_those_of_cqs(run_pytest):
+    tests = """
+import cqs.client
+
+def test_loaders():
+    assert type(cqs.client.__loader__).__name__ == "SourceFileLoader"
+    assert type(cqs.testing.plugin.__loader__).__name__ == type(__loader__).__name__ == "AssertionRewritingHook"
 """
 
     assert run_pytest(tests).startswith("1 passed")

@@ -26,8 +26,8 @@ from cqs.api.forwarding.handshake import Host
 from cqs.api.forwarding.link import Link
 from cqs.api.forwarding.relay import Relay
 from cqs.api.http.limits import DEFAULT_LIMITS
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.clock import SystemClock

@@ -10,8 +10,8 @@ import pytest
 from aiohttp import web
 
 from cqs.api.http.limits import HttpLimits
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from tests.protocol.world import make_world, read_answer
 from tests.waiting import eventually
 

@@ -24,8 +24,8 @@ from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
 from cqs.api.http.limits import HttpLimits
-from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
+from cqs.api.http.site import Site
 from cqs.api.request import Headers, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
@@ -70,13 +70,14 @@ class World:
     async def listening(
         self, bounds: HttpLimits | None = None, *, stop_s_max: float = 5.0, **parts: Any
     ) -> AsyncIterator[Door]:
-        is_fast, site = parts.pop("is_fast", True), Site(**{"dispatcher": self.dispatcher} | parts)
+        is_fast, is_lazy, mounts = parts.pop("is_fast", True), parts.pop("is_lazy", False), parts.pop("mounts", {})
+        site = Site(**{"dispatcher": self.dispatcher, "build_mounts": lambda: asyncio.sleep(0, mounts)} | parts)
         app = HttpServer(site, limits=bounds or HttpLimits(), is_fast=is_fast)
         listener = socket.socket()
         listener.bind(("127.0.0.1", 0))
         listener.listen(1_024)
         listener.setblocking(False)
-        await app.start([listener], stop_s_max=stop_s_max)
+        await app.start([listener], stop_s_max=stop_s_max, is_lazy=is_lazy)
         try:
             yield Door(app, listener.getsockname()[1])
         finally:

@@ -20,9 +20,7 @@ import select
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Protocol, cast
-
-from aiohttp import web
+from typing import TYPE_CHECKING, Protocol, cast
 
 from cqs.api.errors import HttpError, RequestShed
 from cqs.api.http.connections import Connections
@@ -32,6 +30,9 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
 from cqs.api.request import Request
 from cqs.util.fair_semaphore import Permit
+
+if TYPE_CHECKING:
+    from aiohttp import web
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
@@ -57,13 +58,14 @@ class Routes(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """One client's connection."""
+    """One client's connection. Its requests wait until `begin` is called."""
 
     _transport: asyncio.Transport
     _has_hung_up: Callable[[], object]
+    _routes: Routes
 
-    def __init__(self, routes: Routes, connections: Connections, limits: HttpLimits, budget: MemoryBudget) -> None:
-        self._routes = routes
+    def __init__(self, connections: Connections, limits: HttpLimits, budget: MemoryBudget) -> None:
+        self._has_routes = False
         self._connections = connections
         self._limits = limits
         self._budget = budget
@@ -85,6 +87,17 @@ class Connection(asyncio.Protocol):
         self.is_secure = self.is_forwarded = False
         self.is_shed = False
         """All received bytes of its request but the head were dropped, because the request was shed."""
+
+    def begin(self, routes: Routes) -> None:
+        """Serves requests from now on, first those that have waited. The time for a head starts anew."""
+        self._routes, self._has_routes = routes, True
+        if self._received:
+            self._resume()
+
+    @property
+    def _is_held(self) -> bool:
+        """Whether no request may begin: there are no routes yet, or the client has not read the last response."""
+        return self._is_full or not self._has_routes
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -164,7 +177,7 @@ class Connection(asyncio.Protocol):
 
     def sweep(self, now_s: float) -> None:
         is_limited = self._exchange is None or (self._is_half_closed and not self._exchange.is_answered)
-        if is_limited and not self._is_full and now_s > self._due_s and self._is_open():
+        if is_limited and not self._is_held and now_s > self._due_s and self._is_open():
             if self._head is not None:
                 self._transport.write(_TIMED_OUT)
             self._close()
@@ -183,7 +196,7 @@ class Connection(asyncio.Protocol):
         """Parses what it can: nothing behind a request that is being served, or whose response is unread."""
         if self._body is not None:
             self._read_body(self._body)
-        if self._received and self._body is None and self._exchange is None and not self._is_full:
+        if self._received and self._body is None and self._exchange is None and not self._is_held:
             self._read_head()
         self._reserve_pipelined()
 
@@ -269,7 +282,8 @@ class Connection(asyncio.Protocol):
         if self._is_over or not self._is_open():
             return
         limits = self._limits
-        self._due_s = self._loop.time() + (limits.idle_s_max if self._body is None else limits.linger_s_max)
+        wait_s = limits.idle_s_max if self._has_served else limits.header_s_max
+        self._due_s = self._loop.time() + (wait_s if self._body is None else limits.linger_s_max)
         self._transport.resume_reading()
         self._advance()
         if self._is_half_closed:
@@ -278,7 +292,7 @@ class Connection(asyncio.Protocol):
     def _close_if_drained(self) -> None:
         """No more input will come: closes if no whole request is left to answer."""
         if self._exchange is None:
-            if not (self._is_full and self._received):
+            if not (self._is_held and self._received):
                 self._close()
         elif self._body is not None and not self._exchange.is_answered:
             self._exchange.end()

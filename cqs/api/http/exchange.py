@@ -11,19 +11,17 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import logging
 from collections.abc import Callable
-from typing import Any
-
-from aiohttp import hdrs, web
-from aiohttp.abc import AbstractAccessLogger
+from typing import TYPE_CHECKING, Any
 
 from cqs.api.errors import BadRequest, HttpError
 from cqs.api.http.framing import MALFORMED
-from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.responses import SERVER
 from cqs.api.request import Request
+
+if TYPE_CHECKING:
+    from aiohttp import web
 
 _STATUS = slice(len("HTTP/1.1 "), len("HTTP/1.1 400"))
 
@@ -64,10 +62,10 @@ class Exchange(asyncio.Transport):
         """Call before a head is written. A request that offers an upgrade is the last of its connection, since what
         follows may be in another protocol. Clients repeat what they pipelined (RFC 9112, 9.3.2)."""
         self.is_answered = True
-        response.headers[hdrs.SERVER] = SERVER
+        response.headers["Server"] = SERVER
         if any(name.lower() == b"upgrade" for name, _ in self.request.headers):
             response.force_close()
-            response.headers[hdrs.CONNECTION] = "close"
+            response.headers["Connection"] = "close"
 
     def end(self, *, is_kept: bool = False, problem: HttpError | None = None) -> None:
         """Nothing is read or written any more. Only the first call counts."""
@@ -116,42 +114,3 @@ class Exchange(asyncio.Transport):
 def find_exchange(request: web.BaseRequest) -> Exchange | None:
     """None if it has ended, or if the request did not come through `HttpServer`."""
     return request.transport if isinstance(request.transport, Exchange) else None
-
-
-class _EndOfResponse(AbstractAccessLogger):
-    """aiohttp calls its access logger when it has written a response."""
-
-    def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
-        if (exchange := find_exchange(request)) is not None:
-            exchange.end(is_kept=bool(response.keep_alive))
-
-
-def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """Input that aiohttp's parser refuses is not: scanners send plenty of it. The error's traceback is dropped, since
-    it would keep that input in a cycle."""
-    error = record.exc_info[1] if record.exc_info else None
-    if error is None or type(error).__module__ != "aiohttp.http_exceptions":
-        return True
-    error.__traceback__ = None
-    return False
-
-
-_log = logging.getLogger("cqs.http.handlers")
-_log.addFilter(_is_worth_logging)
-
-
-def build_server_options(limits: HttpLimits) -> dict[str, Any]:
-    """The arguments that a `web.Server` or `web.AppRunner` needs to serve exchanges. aiohttp's limits on fields are
-    beyond ours, and its lingering and decompression are off."""
-    beyond = 2 * limits.header_bytes_max + 4_096
-    return {
-        "access_log_class": _EndOfResponse,
-        "logger": _log,
-        "keepalive_timeout": limits.idle_s_max,
-        "tcp_keepalive": False,
-        "max_line_size": beyond,
-        "max_field_size": beyond,
-        "max_headers": beyond,
-        "lingering_time": 0,
-        "auto_decompress": False,
-    }

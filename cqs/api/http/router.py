@@ -10,27 +10,28 @@ messages, and messages whose response could not be written go back to the queue.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+import logging
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import cast
+from typing import Any, cast
 
 import msgspec
 from aiohttp import hdrs, web
+from aiohttp.abc import AbstractAccessLogger
 from multidict import CIMultiDict
 
-from cqs.api.dispatch import Dispatcher
 from cqs.api.errors import BadRequest, HttpError
 from cqs.api.http import localstack_probes
 from cqs.api.http.body import Body
 from cqs.api.http.connection import report_undelivered
-from cqs.api.http.exchange import Exchange, build_server_options, find_exchange
+from cqs.api.http.exchange import Exchange, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.responses import ReplyWriter, announce_close
+from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
-from cqs.api.request import SLICE_BYTES, STANDBY, Reply, Request, index_headers
+from cqs.api.request import SLICE_BYTES, Reply, Request, index_headers
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
@@ -42,31 +43,8 @@ _POLL_S = 0.01
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-@dataclass(frozen=True, slots=True)
-class Site:
-    """What a server answers with. The texts are sentences, and "" = there is no reason."""
-
-    dispatcher: Dispatcher
-    why_not_ready: Callable[[], str] = str
-    """Why this server does not serve calls itself."""
-    why_not_accepting: Callable[[], str] | None = None
-    """Why calls should not be sent here. None = as `why_not_ready`."""
-    troubles: Callable[[], Sequence[str]] = tuple
-    """What calls are served without."""
-    mounts: Mapping[str, web.Application] = field(default_factory=dict)
-    """By path prefix; they serve everything below it."""
-    facts: Mapping[str, str] = field(default_factory=dict)
-    """They appear in /health."""
-    front: str = ""
-    """Where a browser at / or /admin is sent, relative to /."""
-    is_shedding: Callable[[], bool] = bool
-    """Whether even a successful call ends its connection."""
-    on_stop: Callable[[], None] = lambda: None
-    """Called when a stopping server takes no more requests, before it waits for the handlers that run."""
-
-
 class Router:
-    """Belongs to one event loop."""
+    """Chooses the aiohttp server for each request, and answers those of the API. Belongs to one event loop."""
 
     def __init__(self, site: Site, limits: HttpLimits, budget: MemoryBudget) -> None:
         self.site = site
@@ -78,13 +56,12 @@ class Router:
 
     async def start(self) -> None:
         """Starts the mounted applications."""
-        api = web.ServerRunner(web.Server(self._handle, **build_server_options(self._limits)))
+        api = web.ServerRunner(web.Server(self._handle, **_build_server_options(self._limits)))
         await api.setup()
         self._runners = {"": api, **await self._mount(self.site)}
 
     async def stop(self, stop_s_max: float) -> None:
         """Waits so long for the handlers that run, cancels the rest, and stops the applications. Idempotent."""
-        self.site.on_stop()
         await _shut_down(list(self._runners.values()), stop_s_max)
 
     @asynccontextmanager
@@ -101,9 +78,9 @@ class Router:
 
     async def _mount(self, site: Site) -> dict[str, web.BaseRunner]:
         runners: dict[str, web.BaseRunner] = {}
-        for prefix, application in site.mounts.items():
+        for prefix, application in (await site.build_mounts()).items():
             application.on_response_prepare.append(_begin_response)
-            runners[prefix] = web.AppRunner(application, **build_server_options(self._limits))
+            runners[prefix] = web.AppRunner(application, **_build_server_options(self._limits))
             await runners[prefix].setup()
         return runners
 
@@ -124,13 +101,6 @@ class Router:
         closing = announce_close(Reply(reply.status, reply.headers, body))
         return self._writer.serialize(closing, asyncio.get_running_loop().time())
 
-    def is_last(self, reply: Reply) -> bool:
-        """Whether the connection ends with this reply, because the server can't serve. The client's next attempt then
-        needs a new one, which a balancer of connections or DNS can lead to another server."""
-        if reply.status != 503:
-            return self.site.is_shedding()
-        return STANDBY in reply.headers or bool(self.site.why_not_ready())
-
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answers any request that is not for a mounted application."""
         exchange = find_exchange(request)
@@ -144,7 +114,7 @@ class Router:
             response = web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self.site.front})
         else:
             reply, is_refusal = await self._serve(request, exchange)
-            if self.is_last(reply):
+            if self.site.is_last(reply):
                 return await write_reply(request, exchange, announce_close(reply), is_last=True)
             return await write_reply(request, exchange, reply, is_last=is_refusal)
         exchange.begin_response(response)
@@ -175,7 +145,7 @@ class Router:
 
     def _find_mount(self, path: str) -> str:
         """Its prefix, or "". A mount has the paths below its prefix, or those that match it if it has a `*`."""
-        for prefix in self.site.mounts:
+        for prefix in filter(None, self._runners):
             if path == prefix or path.startswith(prefix + "/") or ("*" in prefix and fnmatchcase(path, prefix)):
                 return prefix
         return ""
@@ -244,3 +214,42 @@ def _health_response(problem: str, facts: Mapping[str, str], troubles: Sequence[
     if troubles and not problem:
         state = {"status": "degraded", "troubles": list(troubles)}
     return web.json_response({**state, **facts}, status=503 if problem else 200)
+
+
+class _EndOfResponse(AbstractAccessLogger):
+    """aiohttp calls its access logger when it has written a response."""
+
+    def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
+        if (exchange := find_exchange(request)) is not None:
+            exchange.end(is_kept=bool(response.keep_alive))
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Input that aiohttp's parser refuses is not: scanners send plenty of it. The error's traceback is dropped, since
+    it would keep that input in a cycle."""
+    error = record.exc_info[1] if record.exc_info else None
+    if error is None or type(error).__module__ != "aiohttp.http_exceptions":
+        return True
+    error.__traceback__ = None
+    return False
+
+
+_log = logging.getLogger("cqs.http.handlers")
+_log.addFilter(_is_worth_logging)
+
+
+def _build_server_options(limits: HttpLimits) -> dict[str, Any]:
+    """The arguments that a `web.Server` or `web.AppRunner` needs to serve exchanges. aiohttp's limits on fields are
+    beyond ours, and its lingering and decompression are off."""
+    beyond = 2 * limits.header_bytes_max + 4_096
+    return {
+        "access_log_class": _EndOfResponse,
+        "logger": _log,
+        "keepalive_timeout": limits.idle_s_max,
+        "tcp_keepalive": False,
+        "max_line_size": beyond,
+        "max_field_size": beyond,
+        "max_headers": beyond,
+        "lingering_time": 0,
+        "auto_decompress": False,
+    }

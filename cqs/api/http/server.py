@@ -2,6 +2,9 @@
 
 socket ─► acceptor ─► FastConnection: simple requests ──────────────────────────► dispatch
                       └► Connection (deadlines, limits): all others ─► aiohttp ─► Router
+
+aiohttp, the router and the mounted applications take a third of a start, so a server may load them after it. Only the
+requests that need them wait for that.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import functools
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
+from typing import TYPE_CHECKING
 
 from cqs.api.forwarding.handshake import PREFACE, Greeter, Host
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
@@ -20,7 +24,12 @@ from cqs.api.http.connections import Connections
 from cqs.api.http.fast_path import FastConnection, FastPath
 from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.router import Router, Site
+from cqs.api.http.site import Site
+from cqs.errors import CannotStart
+from cqs.util.imports import import_all
+
+if TYPE_CHECKING:
+    from cqs.api.http.router import Router
 
 
 class HttpServer:
@@ -30,6 +39,7 @@ class HttpServer:
         self, site: Site, *, limits: HttpLimits = DEFAULT_LIMITS, host: Host | None = None, is_fast: bool = True
     ) -> None:
         """`host`: other servers may forward requests to this one. `is_fast`: simple requests use the fast path."""
+        self._site = site
         self._limits = limits
         self._host = host
         self._sweeping: asyncio.Task[None] | None = None
@@ -37,9 +47,11 @@ class HttpServer:
         self._fast_path: FastPath | None = None
         self._listening: list[Acceptor] = []
         self._stop_s_max = 0.0
-        self.connections = Connections(limits, lambda: self._router.site.dispatcher.admission.answers.waiting_count > 0)
+        self.connections = Connections(limits, lambda: self._site.dispatcher.admission.answers.waiting_count > 0)
         self.budget = MemoryBudget(limits.requests_bytes_max)
-        self._router = Router(site, limits, self.budget)
+        self._router: Router | None = None
+        self._loading: asyncio.Task[None] | None = None
+        self._is_loading = asyncio.Event()
 
     @property
     def busy_count(self) -> int:
@@ -53,14 +65,16 @@ class HttpServer:
         stop_s_max: float = 10.0,
         tls: ssl.SSLContext | None = None,
         is_shared: bool = False,
+        is_lazy: bool = False,
     ) -> None:
         """Starts accepting connections; with `tls`, only over TLS. `is_shared`: other processes accept from the same
-        sockets. `stop_s_max`: how long `stop` waits for accepted requests."""
+        sockets. `stop_s_max`: how long `stop` waits for accepted requests. `is_lazy`: the caller goes on to
+        `load`; otherwise that is done first."""
         self._stop_s_max = stop_s_max
-        await self._router.start()
-        router = self._router
+        if not is_lazy:
+            await self.load()
         self._fast_path = FastPath(
-            router.site.dispatcher, self.connections, self._limits, self.budget, self._fall_back, router.is_last
+            self._site.dispatcher, self.connections, self._limits, self.budget, self._fall_back, self._site.is_last
         )
         factory: Callable[[], asyncio.BaseProtocol] = (
             functools.partial(FastConnection, self._fast_path) if self._is_fast else self.connection
@@ -75,17 +89,49 @@ class HttpServer:
                 self._listening.append(Acceptor(listening, factory, pause_s=0.0))
         self._sweeping = asyncio.create_task(self.connections.run(), name="connections")
 
+    async def load(self, delay_s: float = 0.0) -> None:
+        """Loads aiohttp and the mounted applications when a request needs them, or else after `delay_s`. Raises
+        CannotStart. Once the loading has begun, a cancellation does not end it."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._is_loading.wait(), delay_s)
+        await asyncio.shield(self._begin_loading())
+
+    def _begin_loading(self) -> asyncio.Task[None]:
+        if self._loading is None:
+            self._loading = asyncio.create_task(self._load_router())
+            self._is_loading.set()
+        return self._loading
+
+    async def _load_router(self) -> None:
+        try:
+            await asyncio.to_thread(import_all, "cqs.api.http.router")
+            from cqs.api.http.router import Router
+
+            router = Router(self._site, self._limits, self.budget)
+            await router.start()
+        except Exception as error:
+            raise CannotStart(f"A part of CQS can't be loaded ({error!r}); install it again.") from error
+        self._router = router
+        for connection in self.connections:
+            if isinstance(connection, Connection):
+                connection.begin(router)
+
     @contextlib.asynccontextmanager
     async def serve_instead(self, site: Site, stop_s_max: float) -> AsyncIterator[None]:
         """As the router's. Connections stay open, and calls in progress end at the site where they began."""
-        assert self._fast_path is not None
-        before = self._router.site
+        assert self._fast_path is not None and self._router is not None
+        before = self._site
         async with self._router.serve_instead(site, stop_s_max):
-            self._fast_path.use(site.dispatcher)
+            self._use(site)
             try:
                 yield
             finally:
-                self._fast_path.use(before.dispatcher)
+                self._use(before)
+
+    def _use(self, site: Site) -> None:
+        assert self._fast_path is not None
+        self._site, self._fast_path.is_last = site, site.is_last
+        self._fast_path.use(site.dispatcher)
 
     async def stop(self) -> None:
         """Stops accepting, answers what was accepted, closes; aborts connections still unread by then. Idempotent."""
@@ -102,12 +148,16 @@ class HttpServer:
         self._listening.clear()
         if self._fast_path is not None:
             await self._fast_path.stop(self._stop_s_max)
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
         for connection in self.connections:
             if isinstance(connection, Connection):
                 connection.stop()
             elif isinstance(connection, Greeter):
                 connection.abort()
-        await self._router.stop(self._stop_s_max)
+        self._site.on_stop()
+        if self._router is not None:
+            await self._router.stop(self._stop_s_max)
         await unread.drain(until_s)
         aborting.cancel()
 
@@ -118,4 +168,9 @@ class HttpServer:
 
     def connection(self) -> Connection:
         """A protocol for one new connection."""
-        return Connection(self._router, self.connections, self._limits, self.budget)
+        connection = Connection(self.connections, self._limits, self.budget)
+        if self._router is None:
+            self._begin_loading()
+        else:
+            connection.begin(self._router)
+        return connection

@@ -7,6 +7,7 @@ import sys
 import click
 
 from cqs.commands.options import ServeCommand, load_settings, with_settings
+from cqs.util.imports import importing_server
 from cqs.util.interrupt import loading
 
 
@@ -41,7 +42,7 @@ def command(**given: object) -> None:
       aws sqs create-queue --queue-name orders     (AWS CLI 1: aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...)
     """
     loaded = load_settings(given)
-    with loading():
+    with loading(), importing_server():
         if loaded.config.storage.is_testing:
             from cqs.testing.resettable import run
         else:

@@ -1,0 +1,49 @@
+"""The parts of a server that no simple SQS call needs, and that are therefore imported after its start: everything that
+uses aiohttp, Jinja or Prometheus's client. They are imported in a thread, so the queues are served meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from importlib.util import find_spec
+from typing import TYPE_CHECKING
+
+from cqs.config import Config
+from cqs.errors import CannotStart
+from cqs.runtime import wiring
+from cqs.util.imports import import_all
+
+if TYPE_CHECKING:
+    from cqs.runtime.webhook_client import WebhookClient
+
+MODULES = "cqs.api.http.router", "cqs.runtime.mounts", "cqs.runtime.webhook_client"
+_LIBRARIES = "aiohttp", "multidict", "yarl", "jinja2", "markupsafe", "prometheus_client", "cqs.admin.app"
+
+
+def check_installed() -> None:
+    """Raises CannotStart if a library of these parts is missing. Imports none of them."""
+    if missing := [name for name in _LIBRARIES if find_spec(name) is None]:
+        raise CannotStart(f"The installation lacks {', '.join(missing)}; install CQS again.")
+
+
+class DeferredWebhookClient:
+    """A `WebhookClient` that is built for its first call. Belongs to one event loop."""
+
+    def __init__(self, config: Config) -> None:
+        """Builds it at once if it has a file of authorities to check. Raises ConfigError."""
+        self._config = config
+        self._lock = asyncio.Lock()
+        self._client: WebhookClient | None = None
+        if config.notifications.webhook_ca:
+            self._client = wiring.build_webhook_client(config)
+
+    async def post(self, url: str, headers: Mapping[str, str], body: bytes) -> int:
+        async with self._lock:
+            if self._client is None:
+                await asyncio.to_thread(import_all, *MODULES)
+                self._client = wiring.build_webhook_client(self._config)
+        return await self._client.post(url, headers, body)
+
+    async def close(self) -> None:
+        if self._client is not None:
+            await self._client.close()

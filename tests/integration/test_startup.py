@@ -1,0 +1,77 @@
+"""A start loads only what simple calls need, and still notices a broken installation."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import boto3
+import pytest
+
+from tests.integration.process import ROOT, START_S_MAX, serving_by
+
+pytestmark = pytest.mark.slow
+
+DEFERRED = {"aiohttp", "jinja2", "prometheus_client", "cqs.admin.app"}
+KEYS = {"aws_access_key_id": "any", "aws_secret_access_key": "any"}
+SERVE = "import sys; {}; from cqs.__main__ import main; main()"
+
+
+def list_imports(errors):
+    """Reads what `-X importtime` has printed."""
+    return {line.rpartition("|")[2].strip() for line in errors.splitlines() if line.startswith("import time:")}
+
+
+@pytest.mark.parametrize("flags", [["--data-dir", "data"], ["--testing"]], ids=["durable", "testing"])
+def test_the_life_of_a_message_needs_no_deferred_library(flags, tmp_path):
+    """The timer for loading them is put off, and an import of one of them would end the process."""
+    guard = (
+        "import os, cqs.util.imports\nwith cqs.util.imports.importing_server(): import cqs.server\n"
+        f"cqs.server.LOAD_DELAY_S = 3600; unwanted = {DEFERRED | {'rich.console'}}\n"
+        "assert not unwanted & sys.modules.keys(), unwanted & sys.modules.keys()\n"
+        "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
+    )
+    words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", *flags]
+
+    with serving_by(words, tmp_path, dict(os.environ)) as server:
+        sqs = boto3.client("sqs", "us-east-1", endpoint_url=server.endpoint, **KEYS)
+        url = sqs.create_queue(QueueName="orders")["QueueUrl"]
+        sqs.send_message(QueueUrl=url, MessageBody="hello")
+        (message,) = sqs.receive_message(QueueUrl=url)["Messages"]
+        sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+        sqs.close()
+
+        assert server.stop()[0] == 0
+
+
+def test_the_writer_process_loads_neither_a_log_nor_an_event_loop():
+    words = [sys.executable, "-X", "importtime", "-c", "import cqs.store.sqlite.writing"]
+
+    imported = list_imports(subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=True).stderr)
+
+    assert "sqlite3" in imported
+    assert not {"structlog", "asyncio"} & imported
+
+
+def serve_broken(setup, *flags, **env):
+    words = [sys.executable, "-c", SERVE.format(setup), "serve", "--port", "0", *flags]
+    return subprocess.run(words, cwd=ROOT, env=os.environ | env, capture_output=True, text=True, timeout=START_S_MAX)
+
+
+@pytest.mark.parametrize("mode", ["--in-memory", "--testing"])
+def test_a_missing_library_is_refused_before_the_server_serves(mode):
+    done = serve_broken("sys.modules['jinja2'] = None", mode)
+
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr == "cqs: The installation lacks jinja2; install CQS again.\n"
+
+
+@pytest.mark.parametrize(("mode", "library"), [("--in-memory", "jinja2"), ("--testing", "aiohttp")])
+def test_a_damaged_library_ends_the_server_although_no_request_needs_it(mode, library, tmp_path):
+    (tmp_path / f"{library}.py").write_text("raise ImportError('undefined symbol')")
+
+    done = serve_broken("pass", mode, PYTHONPATH=str(tmp_path))
+
+    (line,) = [line for line in done.stdout.splitlines() if "start_failed" in line]
+    assert (done.returncode, "undefined symbol" in line) == (1, True)
