@@ -66,6 +66,7 @@ from cqs.metrics.declarations import (
     JOURNAL_MISSING,
     JOURNAL_UPLOAD_LAG,
     JOURNAL_UPLOAD_PENDING,
+    PIPELINE_FAILURES,
     REPAIR_AGE,
     REQUEST_BYTES,
     STORE_SIZE,
@@ -395,6 +396,7 @@ def build_dispatcher(
         is_standby=is_standby,
     )
     engine.metrics.watch(CALLS_PIPELINED, lambda: dispatcher.pipelined_count)
+    engine.metrics.watch(PIPELINE_FAILURES, lambda: dispatcher.pipeline_failure_count)
     return dispatcher
 
 
