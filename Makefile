@@ -7,7 +7,7 @@ PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run pair cluster cluster-2dc check test test-all simulate lint docs kubernetes site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run pair cluster cluster-2dc check test test-slow test-all simulate lint docs kubernetes site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
@@ -27,13 +27,17 @@ cluster-2dc: $(VENV)/.cluster ## run two data centres, each a Cassandra node, a 
 check: lint ## lint, types, layers and the quick tests; no services
 	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
 
-test: test-env ## what CI runs: also tests with a real Redis, Cassandra, Spark, browser and boto3
-	@$(MAKE) --no-print-directory --jobs=2 lint provision
+test: ## lint, types, the quick tests, and the main job on a real Redis, Cassandra, PostgreSQL, Spark, browser and boto3
+	@echo "make test takes about 8 minutes on two cores. The first run also installs its tools, in about 4 more."
+	@$(MAKE) --no-print-directory --silent --jobs=2 test-env provision
 	@$(PY) -m tests
 
-test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills ...)
+test-slow: test-env provision ## the other tests that CI runs, after make test
+	@$(PY) -m tests --slow
+
+test-all: lint test-env .venv-cli/.done ## all tests, for a night: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills SEED=7)
 	@.ci/provision --all
-	@$(PY) -m tests --all $(if $(PART),--part=$(PART))
+	@$(PY) -m tests --all $(if $(PART),--part=$(PART)) $(if $(SEED),--seed=$(SEED))
 
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)

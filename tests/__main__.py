@@ -1,72 +1,172 @@
-"""`python -m tests [--all] [arguments of pytest]`: the tests of `make test`, or with `--all` those of `make test-all`,
-which get a random seed. tests/conftest.py describes the tiers and how tests are spread over processes."""
+"""Runs a tier of the tests (tests/tiers.py), and ends with one line that counts them all.
+
+    python -m tests                         make test
+    python -m tests --slow                  make test-slow
+    python -m tests --all [--part=NAME]     make test-all
+    python -m tests --times                 prints the last times of the first two, beside their aims
+
+Other arguments are passed to one run of pytest, which chooses from all tests but the extended ones, or with `--all`
+from all. Such a run is not recorded.
+"""
 
 from __future__ import annotations
 
+import argparse
 import os
 import secrets
 import subprocess
 import sys
 import tempfile
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
 from deploy.cluster import jars
+from tests import results
 from tests.needs import missing_programs
 from tests.parts import PARTS
+from tests.results import Counts, Result, format_time
 from tests.sdk.toolchains import NotFetched, java_class_path
+from tests.tiers import TIERS
 
-_PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup", "--durations=25"]
-_ORDINARY = ["-m", "not extended"]
+_PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup"]
+_LINT = ["make", "--no-print-directory", "--silent", "lint"]
 _AFTER_SPARK = ["tests/consumer", "tests/contract/postgres", "tests/crash"]
 """They mostly wait, need no Cassandra, and take about as long as the others go on after Spark's."""
 
 
 def main(arguments: list[str]) -> NoReturn:
-    """Runs pytest, with more processes than two cores need: many tests mostly wait for a server."""
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
+    )
+    choice = parser.add_mutually_exclusive_group()
+    for flag in ("--slow", "--all", "--times"):
+        choice.add_argument(flag, action="store_true")
+    parser.add_argument("--part", choices=list(PARTS))
+    parser.add_argument("--seed", type=int, help="default: fixed, or with --all a random one for each part")
+    options, others = parser.parse_known_args(arguments)
+    if options.part and not options.all:
+        parser.error("--part needs --all")
+    if others and (options.slow or options.times):
+        parser.error(f"unknown arguments: {' '.join(others)}")
     os.chdir(Path(__file__).parents[1])
-    if not arguments:
-        _run_spark_beside_the_rest()
-    if arguments == ["--all"]:
-        _run_each_part()
-    is_all = arguments[:1] == ["--all"]
-    if is_all:
-        seed = secrets.randbelow(10**9)
-        print(f"seed {seed}; to repeat a test: pytest --seed={seed} TEST", flush=True)
-        arguments = ["-n", "4", f"--seed={seed}", *arguments[1:]]
-    else:
-        arguments = ["-n", "3", *_ORDINARY, *arguments]
-    _fetch_jars(is_all)
-    os.execv(sys.executable, [*_PYTEST, *arguments])
+    if options.times:
+        _print_times()
+        sys.exit(0)
+    _fetch_jars(options.all)
+    try:
+        if others:
+            counts = _run_chosen(options, others)
+        elif options.all:
+            counts = _run_parts(options.part, options.seed)
+        else:
+            counts = _run_tier("slow" if options.slow else "test", options.seed)
+    except KeyboardInterrupt:
+        sys.exit(130)
+    print(counts)
+    sys.exit(1 if counts.failed else 0)
 
 
-def _run_spark_beside_the_rest() -> NoReturn:
-    """Spark's tests get a process that runs nothing else; when it ends, another takes its place with `_AFTER_SPARK`.
-    The output of these two is shown last."""
-    _fetch_jars(is_all=False)
-    ignored = [f"--ignore={folder}" for folder in (*_AFTER_SPARK, "tests/spark")]
-    with tempfile.TemporaryFile("w+") as output:
-        with subprocess.Popen([*_PYTEST, *_ORDINARY, "-n", "3", *ignored]) as rest:
-            codes = [
-                subprocess.call([*_PYTEST, *_ORDINARY, *folders], stdout=output, stderr=output)
-                for folders in (["tests/spark"], _AFTER_SPARK)
-            ]
-        print("The tests of Spark, and those after them:", flush=True)
+def _run_chosen(options: argparse.Namespace, arguments: list[str]) -> Counts:
+    chosen = ["-n", "4"] if options.all else ["-n", "3", "-m", "not extended"]
+    part = [f"--part={options.part}"] if options.part else []
+    return _run_pytest([*chosen, *part, *arguments], _draw_seed(options.seed) if options.all else options.seed)
+
+
+def _run_tier(name: str, seed: int | None) -> Counts:
+    """Spark's tests get a process that runs nothing else, beside three for the rest: more than two cores need, since
+    many tests mostly wait for a server. The first tier's lint comes before Spark's tests, and in the second
+    `_AFTER_SPARK` follows them."""
+    tier, record = TIERS[name], results.load()
+    chosen = ["-m", tier.markers, *(["--durations=25"] if name == "slow" else [])]
+    apart = [["tests/spark"], *([_AFTER_SPARK] if name == "slow" else [])]
+
+    def run_apart() -> Counts:
+        counts = _run(_LINT, "Lint and types") if name == "test" else Counts()
+        for folders in apart:
+            counts += _run_pytest([*chosen, *folders], seed, f"The tests in {', '.join(folders)}")
+        return counts
+
+    def run_all() -> Counts:
+        ignored = [f"--ignore={folder}" for folders in apart for folder in folders]
+        with ThreadPoolExecutor(1) as thread:
+            beside = thread.submit(run_apart)
+            return _run_pytest([*chosen, "-n", "3", *ignored], seed) + beside.result()
+
+    if name == "test":
+        record.tiers.clear()
+        results.save(record)
+    result = record.tiers[name] = _measure(run_all, seed)
+    results.save(record)
+    print(f"\n{tier.command} took {format_time(result.wall_s)}. Left out: {tier.left_out}")
+    return result.counts
+
+
+def _run_parts(only: str | None, seed: int | None) -> Counts:
+    """Runs one part, or all one after another, since some need the machine to themselves. A failure stops no later
+    part. A run of all that was interrupted goes on, unless the code has changed since."""
+    record, commit = results.load(), results.describe_commit()
+    if only is None and record.pending and record.commit == commit != "":
+        print(f"Going on with {len(record.pending)} of {len(PARTS)} parts. To start anew, delete {results.RECORD}")
+    elif only is None:
+        record.parts, record.pending, record.commit = {}, list(PARTS), commit
+        results.save(record)
+    for part in [only] if only else list(record.pending):
+        own_seed = _draw_seed(seed)
+        print(f"\nmake test-all PART={part} SEED={own_seed}", flush=True)
+        run = partial(_run_pytest, ["-n", "4", "--durations=25", f"--part={part}"], own_seed)
+        record.parts[part] = _measure(run, own_seed)
+        if part in record.pending and record.parts[part].commit == record.commit:
+            record.pending.remove(part)
+        results.save(record)
+    print(f"\n{results.format_parts(PARTS if only is None else record.parts, record.parts)}\n")
+    return sum((record.parts[part].counts for part in ([only] if only else PARTS)), Counts())
+
+
+def _draw_seed(given: int | None) -> int:
+    return secrets.randbelow(10**9) if given is None else given
+
+
+def _print_times() -> None:
+    """CI's aim is for both tiers together."""
+    recorded, total_s = results.load().tiers, 0.0
+    for name, tier in TIERS.items():
+        if (result := recorded.get(name)) is None:
+            print(f"{tier.command}: not run")
+            continue
+        together = f", {format_time(total_s + result.wall_s)} with the tier before" if total_s else ""
+        total_s += result.wall_s
+        took = f"{format_time(result.wall_s)}{together} (aim: {tier.aim_s // 60} min)"
+        print(f"{tier.command}: {took}; {result.cpu_s:.0f} s of CPU")
+    print(sum((result.counts for result in recorded.values()), Counts()))
+
+
+def _measure(run: Callable[[], Counts], seed: int | None) -> Result:
+    commit, started_s, cpu_s = results.describe_commit(), time.monotonic(), sum(os.times()[:4])
+    counts = run()
+    return Result(counts, commit, seed, time.monotonic() - started_s, sum(os.times()[:4]) - cpu_s)
+
+
+def _run_pytest(arguments: list[str], seed: int | None, title: str = "") -> Counts:
+    with tempfile.TemporaryDirectory() as folder:
+        report = Path(folder, "report.xml")
+        seeded = [] if seed is None else [f"--seed={seed}"]
+        return _run([*_PYTEST, f"--junitxml={report}", *seeded, *arguments], title, report)
+
+
+def _run(command: list[str], title: str, report: Path | None = None) -> Counts:
+    """With a title, its output is held back and printed whole, under that title. Raises KeyboardInterrupt."""
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        code = subprocess.call(command, stdout=output if title else None, stderr=output if title else None)
         output.seek(0)
-        print(output.read(), end="", flush=True)
-    names = ("those before Spark's", "those of Spark", "those after Spark's")
-    failed = [name for name, one in zip(names, (rest.returncode, *codes), strict=True) if one]
-    sys.exit(f"Tests failed, among {' and '.join(failed)}" if failed else 0)
-
-
-def _run_each_part() -> NoReturn:
-    """Runs the parts one after another, since some need the machine to themselves. A failure stops no later part."""
-    failed = []
-    for part in PARTS:
-        print(f"make test-all PART={part}", flush=True)
-        if subprocess.call([sys.executable, "-m", "tests", "--all", f"--part={part}"]):
-            failed.append(part)
-    sys.exit(f"These parts failed: {', '.join(failed)}" if failed else 0)
+        if title and (code or report):
+            print(f"\n{title}:\n{output.read()}", end="", flush=True)
+        elif title:
+            print(f"\n{title}: passed", flush=True)
+    return results.count_tests(report, code) if report else Counts(failed=int(code != 0))
 
 
 def _fetch_jars(is_all: bool) -> None:

@@ -1,9 +1,4 @@
-"""Common to all tests: tiers, seeds, the shared Cassandra node, and isolation from the developer's shell.
-
-    marker                     runs in
-    none                       make check, make test, make test-all
-    slow, needs(programs)      make test, make test-all
-    extended                   make test-all
+"""Common to all tests: tiers (tests/tiers.py), seeds, the shared Cassandra node, and isolation from the shell.
 
 With `--dist loadgroup` the tests of a module run in one process, and so do all tests that use one of `_SHARED`.
 
@@ -32,7 +27,8 @@ from hypothesis import find, settings, strategies
 
 from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
-from tests import cassandra_server, needs, parts
+from tests import cassandra_server, needs, parts, tiers
+from tests.pipeline_failures import forbid_pipeline_failures, pipeline_failures  # noqa: F401
 
 # The suites that each backend inherits are no test modules, so their failures would not show the values.
 pytest.register_assert_rewrite("tests.contract")
@@ -73,6 +69,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if part := config.getoption("part"):
         items[:] = [item for item in items if parts.find_part(item.nodeid) == part]
     for item in items:
+        if tiers.is_main_job(item.nodeid):
+            item.add_marker(pytest.mark.main_job)
         item.add_marker(pytest.mark.xdist_group(_find_shared(item) or item.nodeid.partition("::")[0]))
     items.sort(key=lambda item: (_is_of_spark(item), not _find_shared(item), not item.get_closest_marker("extended")))
 

@@ -33,11 +33,12 @@ PRELOADED = (
     "cqs.commands.queues.ls",
     "cqs.server",
     "cqs.api.http.router",
-    "cqs.admin.app",
+    "cqs.runtime.mounts",
+    "cqs.runtime.gateway",
+    "cqs.runtime.webhook_client",
     "cqs.cache.redis.connector",
     "cqs.store.cassandra.backend",
     "cqs.store.postgres.backend",
-    "aiohttp.web",
 )
 """Also what the server imports only when it is used. None may start a thread or draw a random value."""
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from tests.pipeline_failures import forbid_pipeline_failures, pipeline_failures  # noqa: F401
-
 OFTEN_S = 0.05
 
 
@@ -13,7 +11,6 @@ OFTEN_S = 0.05
 def looks_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Makes the server check every OFTEN_S, instead of every second: slow requests, deadlines, closing connections."""
     for name in (
-        "cqs.api.http.fast_path.SLOW_S",
         "cqs.api.http.fast_path.SLOW_S",
         "cqs.api.http.connections.SWEEP_S_MAX",
     ):

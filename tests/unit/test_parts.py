@@ -1,14 +1,19 @@
-"""`--part` divides the tests."""
+"""How the tests are divided into tiers and parts, and what `python -m tests` runs, records and prints."""
 
+import json
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
+from tests import results
 from tests.__main__ import main
 from tests.parts import PARTS, find_part
-from tests.patching import ABSENT, replace_in
+from tests.patching import replace_in
+from tests.tiers import MAIN_JOBS, TIERS
 
 ROOT = Path(__file__).parents[2]
 
@@ -32,40 +37,147 @@ def test_contributors_are_told_of_each_part():
     assert [name for name in PARTS if f"`{name}`" not in (ROOT / "CONTRIBUTING.md").read_text()] == []
 
 
-@pytest.mark.parametrize(("failing", "code"), [(None, 0), ("--part=spark", "These parts failed: spark")])
-def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(monkeypatch, failing, code):
-    started = []
-    replace_in(
-        monkeypatch,
-        "tests.__main__",
-        "subprocess.call",
-        lambda command: started.append(command[-1]) or command[-1] == failing,
-    )
-    replace_in(monkeypatch, "tests.__main__", "os.execv", ABSENT)
+@pytest.mark.slow
+def test_the_two_tiers_of_ci_run_each_test_once_that_is_not_extended():
+    first, second = (collect("tests/drills/test_bodies.py", "-m", tier.markers) for tier in TIERS.values())
 
-    with pytest.raises(SystemExit) as ended:
-        main(["--all"])
-
-    assert started == [f"--part={name}" for name in PARTS]
-    assert ended.value.code == code
+    assert sorted(first + second) == sorted(collect("tests/drills/test_bodies.py", "-m", "not extended"))
+    assert ["API node killed, 2 nodes" in test for test in first if "test_drills.py" in test] == [True]
+    assert second
 
 
-@pytest.mark.parametrize(
-    ("failing", "code"),
-    [("", 0), ("tests/spark", "of Spark"), ("--ignore=tests/spark", "before"), ("tests/crash", "after")],
-)
-def test_spark_has_its_own_process_and_a_failure_of_any_fails_the_run(monkeypatch, capfd, failing, code):
-    program = f"import sys; print(sys.argv[-1]); sys.exit(sys.argv[-1] == {failing!r})"
-    monkeypatch.setattr("tests.__main__._PYTEST", [sys.executable, "-c", program])
+@pytest.mark.parametrize("job", MAIN_JOBS)
+def test_each_main_job_names_tests_that_exist(job):
+    path, _, name = job.partition("::")
+
+    assert (ROOT / "tests" / path).exists()
+    assert not name or re.match(r"\w+", name)[0] in (ROOT / "tests" / path).read_text()
+
+
+def test_the_nightly_workflow_runs_each_part(tmp_path):
+    jobs = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())["jobs"]
+    output = tmp_path / "output"
+
+    subprocess.run(["sh", "-c", f"GITHUB_OUTPUT={output}; {jobs['list']['steps'][-1]['run']}"], cwd=ROOT, check=True)
+
+    assert json.loads(output.read_text().removeprefix("parts=")) == list(PARTS)
+
+
+class Runner:
+    """`python -m tests` with a stand-in for the commands that it starts. One that has an argument in `failing` has a
+    failed test beside two that pass; in `crashing`, it writes no report; in `interrupted`, it meets Ctrl-C."""
+
+    def __init__(self, capsys):
+        self.capsys, self.commit = capsys, "0123abcd"
+        self.failing, self.crashing, self.interrupted = set(), set(), set()
+
+    def call(self, command, **_):
+        self.started.append(command)
+        if self.interrupted & set(command):
+            raise KeyboardInterrupt
+        if self.crashing & set(command):
+            return 3
+        is_failing = bool(self.failing & set(command))
+        cases = "<testcase/><testcase/>" + is_failing * "<testcase><failure/></testcase>"
+        for word in command:
+            if word.startswith("--junitxml="):
+                Path(word.partition("=")[2]).write_text(f"<testsuites><testsuite>{cases}</testsuite></testsuites>")
+        return int(is_failing)
+
+    def run(self, *arguments):
+        """Returns the exit code and the last line."""
+        self.started = []
+        with pytest.raises(SystemExit) as ended:
+            main(list(arguments))
+        self.printed = self.capsys.readouterr().out
+        return ended.value.code, self.printed.splitlines()[-1]
+
+    def list_parts(self):
+        return [command[-1].removeprefix("--part=") for command in self.started]
+
+
+@pytest.fixture
+def runner(monkeypatch, capsys, tmp_path):
+    runner = Runner(capsys)
+    replace_in(monkeypatch, "tests.__main__", "subprocess.call", runner.call)
     monkeypatch.setattr("tests.__main__._fetch_jars", lambda is_all: None)
+    monkeypatch.setattr(results, "RECORD", tmp_path / "results.json")
+    monkeypatch.setattr(results, "describe_commit", lambda: runner.commit)
+    return runner
 
-    with pytest.raises(SystemExit) as ended:
-        main([])
 
-    assert capfd.readouterr().out.splitlines() == [
-        "--ignore=tests/spark",
-        "The tests of Spark, and those after them:",
-        "tests/spark",
-        "tests/crash",
-    ]
-    assert code in ended.value.code if code else ended.value.code == 0
+@pytest.mark.parametrize(("failing", "code"), [(None, 0), ("--part=spark", 1)])
+def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(runner, failing, code):
+    runner.failing = {failing}
+
+    assert runner.run("--all") == (code, f"{2 * len(PARTS)} passed, {code} failed")
+
+    assert runner.list_parts() == list(PARTS)
+    (seed,) = re.findall(r"--seed=(\d+)", " ".join(runner.started[list(PARTS).index("spark")]))
+    verdict = "FAILED" if code else "passed"
+    assert re.search(rf"(?m)^\| spark +\| {verdict} .*\| 0123abcd +\| {seed} +\| 0 min", runner.printed)
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_an_interrupted_run_goes_on_and_keeps_its_failures_unless_the_code_has_changed(runner, is_changed):
+    names = list(PARTS)
+    runner.failing, runner.interrupted = {f"--part={names[0]}"}, {f"--part={names[3]}"}
+    assert runner.run("--all")[0] == 130
+    runner.failing, runner.interrupted, runner.commit = set(), set(), "other" if is_changed else runner.commit
+
+    code, _ = runner.run("--all")
+
+    assert (code, runner.list_parts()) == ((0, names) if is_changed else (1, names[3:]))
+    assert (runner.run("--all")[0], runner.list_parts()) == (0, names)
+
+
+def test_a_part_that_is_repeated_replaces_its_row(runner):
+    runner.failing = {"--part=spark"}
+    runner.run("--all")
+    runner.failing, runner.commit = set(), "mended"
+
+    assert runner.run("--all", "--part=spark", "--seed=7") == (0, "2 passed, 0 failed")
+
+    assert re.search(r"(?m)^\| spark +\| passed .*\| mended +\| 7 ", runner.printed)
+    assert runner.printed.count("0123abcd") == len(PARTS) - 1
+
+
+@pytest.mark.parametrize("failing", ["", "tests/spark", "--ignore=tests/spark", "tests/crash"])
+def test_spark_has_its_own_process_and_a_failure_of_any_fails_the_run(runner, failing):
+    runner.failing = {failing}
+
+    assert runner.run("--slow") == (int(bool(failing)), f"6 passed, {int(bool(failing))} failed")
+
+    assert sorted(command[-1] for command in runner.started) == ["--ignore=tests/crash", "tests/crash", "tests/spark"]
+    assert ["--ignore=tests/spark" in command for command in runner.started if "-n" in command] == [True]
+
+
+@pytest.mark.parametrize(("crashing", "line"), [("lint", "4 passed, 1 failed"), ("tests/spark", "2 passed, 1 failed")])
+def test_the_last_line_counts_a_command_that_fails_without_a_failed_test(runner, crashing, line):
+    runner.crashing = {crashing}
+
+    assert runner.run() == (1, line)
+    assert "Left out: `make test-slow`" in runner.printed
+
+
+def test_the_times_are_those_of_the_last_run_of_ci(runner):
+    runner.run()
+    runner.run("--slow")
+    assert runner.run("--times") == (0, "10 passed, 0 failed")
+    assert re.findall(r"aim: (\d+) min", runner.printed) == ["8", "20"]
+
+    runner.run()
+
+    assert runner.run("--times") == (0, "4 passed, 0 failed")
+    assert "make test-slow: not run" in runner.printed
+
+
+def test_skipped_tests_and_errors_are_not_counted_as_passed(tmp_path):
+    (tmp_path / "test_some.py").write_text(
+        "import pytest\ndef test_a(): pass\ndef test_b(): assert 0\ndef test_c(): pytest.skip()\ndef test_d(none): pass"
+    )
+    words = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--junitxml=report.xml"]
+
+    code = subprocess.run(words, cwd=tmp_path, capture_output=True).returncode
+
+    assert str(results.count_tests(tmp_path / "report.xml", code)) == "1 passed, 2 failed, 1 skipped"
