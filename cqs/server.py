@@ -79,7 +79,6 @@ from cqs.service.webhooks.sender import Outlet
 from cqs.store.backend import Backend
 from cqs.store.election import Election, Fitness
 from cqs.util.aio import wait_for_any
-from cqs.util.imports import import_all
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
 
@@ -159,7 +158,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
     """Serves in several processes. A private Redis belongs to this process, and all workers use it."""
     config = loaded.config
     check_workers(config)
-    import_all(*deferred.MODULES)  # The workers share them.
+    deferred.import_parts(config)  # The workers share them.
     spawned = backends.start_private_redis(config)
     shared = backends.resolve_private_redis(loaded, spawned)
 
@@ -310,6 +309,7 @@ async def serve(
 
 async def _serve_pair(process: _Process, backend: Backend, election: Election) -> int:
     """Takes calls from when it has joined the election, and until a little after it has left its last term."""
+    deferred.import_parts(process.loaded.config)  # A takeover must neither wait for them nor fail on them.
     from cqs.runtime.gateway import Gateway
 
     loaded, gateway = process.loaded, Gateway(process.loaded.config, backend, election, process.certificate)
@@ -476,7 +476,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         secret = await store.secret()
 
         async def build_mounts() -> Mounts:
-            await asyncio.to_thread(import_all, *deferred.MODULES)
+            await asyncio.to_thread(deferred.import_parts, config)
             from cqs.runtime import mounts
 
             return await mounts.build_mounts(

@@ -33,7 +33,7 @@ PRELOADED = (
     "cqs.commands.queues.ls",
     "cqs.server",
     "cqs.api.http.router",
-    "cqs.runtime.mounts",
+    "cqs.runtime.console_mount",
     "cqs.runtime.gateway",
     "cqs.runtime.webhook_client",
     "cqs.cache.redis.connector",

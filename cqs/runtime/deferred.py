@@ -16,7 +16,7 @@ from cqs.util.imports import import_all
 if TYPE_CHECKING:
     from cqs.runtime.webhook_client import WebhookClient
 
-MODULES = "cqs.api.http.router", "cqs.runtime.mounts", "cqs.runtime.webhook_client"
+_MODULES = "cqs.api.http.router", "cqs.runtime.mounts", "cqs.runtime.webhook_client"
 _LIBRARIES = "aiohttp", "multidict", "yarl", "jinja2", "markupsafe", "prometheus_client", "cqs.admin.app"
 
 
@@ -24,6 +24,11 @@ def check_installed() -> None:
     """Raises CannotStart if a library of these parts is missing. Imports none of them."""
     if missing := [name for name in _LIBRARIES if find_spec(name) is None]:
         raise CannotStart(f"The installation lacks {', '.join(missing)}; install CQS again.")
+
+
+def import_parts(config: Config) -> None:
+    """Imports those that the settings enable. Any thread may call it."""
+    import_all(*_MODULES, *(["cqs.runtime.console_mount"] if config.monitoring.is_console else []))
 
 
 class DeferredWebhookClient:
@@ -40,7 +45,7 @@ class DeferredWebhookClient:
     async def post(self, url: str, headers: Mapping[str, str], body: bytes) -> int:
         async with self._lock:
             if self._client is None:
-                await asyncio.to_thread(import_all, *MODULES)
+                await asyncio.to_thread(import_parts, self._config)
                 self._client = wiring.build_webhook_client(self._config)
         return await self._client.post(url, headers, body)
 

@@ -21,6 +21,7 @@ from dataclasses import replace
 import msgspec
 from aiohttp import hdrs, web
 
+from cqs.admin.forms.message import FORM_BYTES_MAX
 from cqs.api.dispatch import Dispatcher
 from cqs.api.forwarding.handshake import Host, Purpose
 from cqs.api.forwarding.pages import build_forwarding_app
@@ -119,7 +120,7 @@ class Gateway:
     async def _build_mounts(self) -> Mounts:
         config = self._config
         own = mounts.build_metrics_mounts(self.engine, config)
-        limits = replace(self._limits, body_bytes_max=max(self._limits.body_bytes_max, mounts.FORM_BYTES_MAX))
+        limits = replace(self._limits, body_bytes_max=max(self._limits.body_bytes_max, FORM_BYTES_MAX))
         prefixes = filter(None, (wiring.console_url(config, ""), *CERTIFICATE_MOUNTS))
         relay = self._relay if self.peer_key else None
         return own | {prefix: build_forwarding_app(relay, limits, self._show_refusal) for prefix in prefixes}

@@ -31,7 +31,7 @@ from cqs.auth.encryption import Cipher
 from cqs.auth.passwords import Passwords
 from cqs.changes.log import FOLDER, ChangeLog
 from cqs.identity import DEFAULT_ACCOUNT, Role
-from cqs.runtime.mounts import FormUpload
+from cqs.runtime.console_mount import FormUpload
 from cqs.store.identity import MemoryIdentities
 from tests.engine import Bench, make_bench
 

@@ -9,7 +9,7 @@ import pytest
 
 from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
-from cqs.runtime import mounts
+from cqs.runtime import console_mount
 from tests.console.desk import PASSWORD, Desk
 from tests.console.message_helpers import ORDERS, there
 
@@ -157,7 +157,7 @@ async def test_only_plain_forms_are_read(alice: Desk, content_type: str) -> None
 
 
 async def test_a_form_that_only_drips_is_not_waited_for(alice: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mounts, "DEFAULT_LIMITS", HttpLimits(body_grace_s=0.0, body_s_max=0.0))
+    monkeypatch.setattr(console_mount, "DEFAULT_LIMITS", HttpLimits(body_grace_s=0.0, body_s_max=0.0))
     over = asyncio.Event()
 
     async def dripping() -> AsyncIterator[bytes]:

@@ -11,7 +11,7 @@ from cqs.admin.app import make_application
 from cqs.admin.forms.message import FORM_BYTES_MAX
 from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
-from cqs.runtime.mounts import FormUpload
+from cqs.runtime.console_mount import FormUpload
 from tests.console.desk import Desk
 from tests.protocol.world import Door, make_world, read_answer
 from tests.waiting import eventually
