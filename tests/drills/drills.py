@@ -52,7 +52,7 @@ class Drill:
     needs: Path | None = None
     """A file the drill requires; without it the drill is skipped."""
     is_essential: bool = False
-    """Runs in `make test`; the others run from `make test-all` on."""
+    """Runs in CI; the others run only in `make test-all`."""
     is_apart: bool = False
     """Runs only in `make drills`. "dc1 gone, then back" is part of "dc1 gone, its last writes not copied, then back".
     Each fault of "random mix" has a drill, and next to other tests the effects of several may outlast `settle_s`."""

@@ -146,9 +146,9 @@ def assert_reported(logs, pipeline_failures):
 async def test_a_bug_in_decoding_is_reported_and_the_call_is_served(monkeypatch, assert_reported):
     target = b"AmazonSQS.SendMessage"
     decoder = mock.Mock(**{"decode.side_effect": KeyError("planted")})
-    monkeypatch.setitem(
-        pipeline._OPERATIONS, target, msgspec.structs.replace(pipeline._OPERATIONS[target], decoder=decoder)
-    )
+    faulty = msgspec.structs.replace(pipeline._OPERATIONS[target])
+    vars(faulty)["decoder"] = decoder
+    monkeypatch.setitem(pipeline._OPERATIONS, target, faulty)
     site = await Site().open()
 
     assert await list_codes([site.send("q0")]) == [""]

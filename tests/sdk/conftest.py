@@ -27,7 +27,7 @@ from tests.sdk.sharded import SHARDED, give_shards
 ACCOUNT = "000000000000"
 POSTGRES = "postgres_host"
 ALWAYS_SHARDED = ("test_many_producers.py", "test_purge.py")
-"""Files of the behaviour suite that `make test` also runs with shards."""
+"""Files of the behaviour suite that CI also runs with shards."""
 _serial = itertools.count(1)
 
 

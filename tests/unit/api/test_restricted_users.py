@@ -181,7 +181,7 @@ async def test_an_action_that_forgets_its_check_gives_nothing_away(monkeypatch, 
         runs.append(request)
 
     target = b"AmazonSQS.PurgeQueue"
-    careless = msgspec.structs.replace(operations.EXTENDED[target], act=forget, decoder=msgspec.json.Decoder(shape))
+    careless = msgspec.structs.replace(operations.EXTENDED[target], act=forget, input=shape)
     monkeypatch.setitem(operations.EXTENDED, target, careless)
     await shop.restrict(allow("*", resource))
 
