@@ -15,14 +15,14 @@ from cqs.api.dispatch import Dispatcher
 
 @pytest.fixture(scope="session")
 def pipeline_failures() -> Iterator[list[str]]:
-    """The place and the traceback of each failure, also of those that the log leaves out. A test that plants one
+    """The step and the traceback of each failure, also of those that the log leaves out. A test that plants one
     clears the list."""
     failures: list[str] = []
     record = Dispatcher.record_pipeline_failure
 
-    def keep(dispatcher: Dispatcher, error: Exception, place: str, action: str) -> None:
-        failures.append(f"The pipeline failed at {place} of {action}:\n{''.join(traceback.format_exception(error))}")
-        record(dispatcher, error, place, action)
+    def keep(dispatcher: Dispatcher, error: Exception, step: str, action: str) -> None:
+        failures.append(f"The pipeline failed at {step} of {action}:\n{''.join(traceback.format_exception(error))}")
+        record(dispatcher, error, step, action)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Dispatcher, "record_pipeline_failure", keep)

@@ -81,9 +81,9 @@ class FailureLog:
         """Logs the failure with its traceback, and how many of its kind were suppressed before it."""
         self._write("request_failed", type(error).__name__, error, request_id=request_id, action=action)
 
-    def log_pipeline_failure(self, error: Exception, place: str, action: str) -> None:
-        """As `log`, for an unexpected error at that place of the pipeline."""
-        self._write("pipeline_failed", f"{place} {type(error).__name__}", error, place=place, action=action)
+    def log_pipeline_failure(self, error: Exception, step: str, action: str) -> None:
+        """As `log`, for an unexpected error at that step of the pipeline."""
+        self._write("pipeline_failed", f"{step} {type(error).__name__}", error, step=step, action=action)
 
     def _write(self, event: str, kind: str, error: Exception, **fields: str) -> None:
         if self._lines.take(kind, self._clock.now_ms()):
@@ -319,10 +319,10 @@ class Dispatcher:
             log_request(request, request_id, action, caller, reply.status)
         return self._with_cors(reply, head)
 
-    def record_pipeline_failure(self, error: Exception, place: str, action: str) -> None:
-        """Counts and logs an error that the pipeline did not expect at that place."""
+    def record_pipeline_failure(self, error: Exception, step: str, action: str) -> None:
+        """Counts and logs an error that the pipeline did not expect at that step."""
         self.pipeline_failure_count += 1
-        self._failures.log_pipeline_failure(error, place, action)
+        self._failures.log_pipeline_failure(error, step, action)
 
     def hold_answer(self, client: Client, key: Hashable, size: int, deliveries: list[Delivery] | None) -> None:
         """Counts an encoded answer under its call's key until it is written, and leaves no other copy of its

@@ -446,10 +446,10 @@ class Pipeline:
             took_ns = perf_counter_ns() - (call.arrived_ns or started_ns)
             call.connection.answer(self._dispatcher.reject(error, call.request, took_ns, call.caller))
 
-    def _fall_back(self, group: _Group, error: Exception, place: str) -> None:
+    def _fall_back(self, group: _Group, error: Exception, step: str) -> None:
         """Leaves a group that has not been started to the dispatcher, which meets the same refusal, or waits."""
         if not isinstance(error, (_NotJoinable, CqsError)):
-            self._dispatcher.record_pipeline_failure(error, place, group.operation.name)
+            self._dispatcher.record_pipeline_failure(error, step, group.operation.name)
         self._dispatch_each(group)
 
     def _dispatch_each(self, group: _Group) -> None:

@@ -133,9 +133,9 @@ def plant(monkeypatch, owner, name, error=None):
 
 @pytest.fixture
 def assert_reported(logs, pipeline_failures):
-    def check(site, place, action):
+    def check(site, step, action):
         (line,) = select(logs, "pipeline_failed")
-        assert (line["log_level"], line["place"], line["action"]) == ("error", place, action)
+        assert (line["log_level"], line["step"], line["action"]) == ("error", step, action)
         assert line["exc_info"].args == ("planted",)
         assert site.dispatcher.pipeline_failure_count == len(pipeline_failures) == 1
         pipeline_failures.clear()

@@ -173,9 +173,8 @@ def test_the_times_are_those_of_the_last_run_of_ci(runner):
 
 
 def test_skipped_tests_and_errors_are_not_counted_as_passed(tmp_path):
-    (tmp_path / "test_some.py").write_text(
-        "from pytest import skip\ndef test_a(): pass\ndef test_b(): assert 0\ndef test_c(): skip()\ndef test_d(none): pass"
-    )
+    tests = "def test_a(): pass\ndef test_b(): assert 0\ndef test_c(): skip()\ndef test_d(no_such_fixture): pass"
+    (tmp_path / "test_some.py").write_text(f"from pytest import skip\n{tests}")
     words = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--junitxml=report.xml"]
 
     code = subprocess.run(words, cwd=tmp_path, capture_output=True).returncode
