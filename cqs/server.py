@@ -586,8 +586,10 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
 async def _listen(http: HttpServer, engine: Engine, process: _Process) -> AsyncIterator[None]:
     tls = None if process.certificate is None else process.certificate.context
     stop_s_max = process.loaded.config.bounds.stop_timeout_ms / 1_000
-    is_shared = process.worker is not None  # Workers ask each other's mounts, so those must be there.
-    await http.start(process.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=is_shared, is_lazy=not is_shared)
+    is_shared = process.worker is not None
+    # Workers ask each other's mounts, so those must be there. And an import fails if clients have used up the files.
+    is_lazy = not is_shared and not open_files.can_run_out(process.loaded.config.bounds.connections_max)
+    await http.start(process.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=is_shared, is_lazy=is_lazy)
     try:
         yield
     finally:
@@ -595,6 +597,7 @@ async def _listen(http: HttpServer, engine: Engine, process: _Process) -> AsyncI
         await http.stop()
         with contextlib.suppress(CqsError):
             await heartbeat.leave(engine)
+    http.check_loading()
 
 
 def _why_not_ready(server: _Server, stop: Shutdown) -> str:

@@ -15,6 +15,8 @@ FILES_MIN = 64
 """With fewer, a server fails somewhere: at its database, its writer process or its first connection."""
 FILES_RESERVED = 100
 """Open files other than client connections: the database, logs, Redis, Cassandra."""
+FILES_OF_A_BURST = 1_000
+"""More than the sockets that are accepted beyond the limit on connections, and not closed yet."""
 _log = structlog.get_logger("cqs.open_files")
 
 
@@ -39,6 +41,11 @@ def count_spare() -> int:
     """How many files connections may use."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if soft == resource.RLIM_INFINITY else max(1, soft - FILES_RESERVED)
+
+
+def can_run_out(connections_max: int) -> bool:
+    """Whether a burst of clients can use up the files for a moment, also the reserved ones."""
+    return count_spare() < connections_max + FILES_OF_A_BURST
 
 
 def cap_connections(wanted: int) -> int:

@@ -15,6 +15,8 @@ pytestmark = pytest.mark.slow
 
 DEFERRED = {"aiohttp", "jinja2", "prometheus_client", "cqs.admin.app"}
 KEYS = {"aws_access_key_id": "any", "aws_secret_access_key": "any"}
+FEW_CLIENTS = "--connections-max", "100"
+"""So that a machine with a low limit on open files also defers the loading."""
 SERVE = "import sys; {}; from cqs.__main__ import main; main()"
 
 
@@ -32,7 +34,7 @@ def test_the_life_of_a_message_needs_no_deferred_library(flags, tmp_path):
         "assert not unwanted & sys.modules.keys(), unwanted & sys.modules.keys()\n"
         "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
     )
-    words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", *flags]
+    words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", *FEW_CLIENTS, *flags]
 
     with serving_by(words, tmp_path, dict(os.environ)) as server:
         sqs = boto3.client("sqs", "us-east-1", endpoint_url=server.endpoint, **KEYS)
@@ -55,7 +57,7 @@ def test_the_writer_process_loads_neither_a_log_nor_an_event_loop():
 
 
 def serve_broken(setup, *flags, **env):
-    words = [sys.executable, "-c", SERVE.format(setup), "serve", "--port", "0", *flags]
+    words = [sys.executable, "-c", SERVE.format(setup), "serve", "--port", "0", *FEW_CLIENTS, *flags]
     return subprocess.run(words, cwd=ROOT, env=os.environ | env, capture_output=True, text=True, timeout=START_S_MAX)
 
 
@@ -75,3 +77,21 @@ def test_a_damaged_library_ends_the_server_although_no_request_needs_it(mode, li
 
     (line,) = [line for line in done.stdout.splitlines() if "start_failed" in line]
     assert (done.returncode, "undefined symbol" in line) == (1, True)
+
+
+def test_a_server_whose_clients_can_use_up_its_files_loads_everything_first(tmp_path):
+    """Otherwise a burst of connections would make an import fail, and so end the server."""
+    (tmp_path / "jinja2.py").write_text("raise ImportError('it was imported')")
+    few_files = "import resource; resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))"
+
+    done = serve_broken(few_files, "--in-memory", PYTHONPATH=str(tmp_path))
+
+    assert (done.returncode, "it was imported" in done.stdout, '"serving"' in done.stdout) == (1, True, False)
+
+
+def test_a_loading_that_fails_while_the_server_stops_is_reported(tmp_path):
+    (tmp_path / "jinja2.py").write_text("import os, time; os.kill(os.getpid(), 15); time.sleep(1); raise ImportError")
+
+    done = serve_broken("pass", "--in-memory", PYTHONPATH=str(tmp_path))
+
+    assert (done.returncode, "start_failed" in done.stdout) == (1, True)

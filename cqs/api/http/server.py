@@ -96,6 +96,11 @@ class HttpServer:
             await asyncio.wait_for(self._is_loading.wait(), delay_s)
         await asyncio.shield(self._begin_loading())
 
+    def check_loading(self) -> None:
+        """Raises CannotStart if the loading has failed, as it may while the server stops."""
+        if self._loading is not None and self._loading.done():
+            self._loading.result()
+
     def _begin_loading(self) -> asyncio.Task[None]:
         if self._loading is None:
             self._loading = asyncio.create_task(self._load_router())
