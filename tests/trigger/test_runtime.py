@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from cqs.errors import ConfigError
 from cqs.trigger import read_template, run_until_idle, running
-from tests.trigger.test_urls import serve
+from tests.trigger.test_urls import port, serve  # noqa: F401
 from tests.waiting import until
 
 TEMPLATE = """
@@ -89,7 +89,7 @@ def test_a_function_has_its_layers_and_the_variables_of_lambdas_runtime(create, 
 
 
 @pytest.mark.slow
-async def test_reserved_concurrency_limits_the_calls_of_all_queues_together(create, template, port):
+async def test_reserved_concurrency_limits_the_calls_of_all_queues_together(create, template, port):  # noqa: F811
     queues, calls, counts = [create("Teas"), create("Cups")], set(), []
 
     async def handler(request):
