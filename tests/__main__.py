@@ -3,7 +3,7 @@
     python -m tests                         make test
     python -m tests --slow                  make test-slow
     python -m tests --all [--part=NAME]     make test-all
-    python -m tests --times                 prints the last times of the first two, beside their aims
+    python -m tests --times SINCE           prints the times of the first two beside their aims, if they ran since then
 
 Other arguments are passed to one run of pytest, which chooses from all tests but the extended ones, or with `--all`
 from all. Such a run is not recorded.
@@ -14,15 +14,17 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
+import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import NoReturn
+from typing import IO, NoReturn
 
 from deploy.cluster import jars
 from tests import results
@@ -36,6 +38,8 @@ _PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup"]
 _LINT = ["make", "--no-print-directory", "--silent", "lint"]
 _AFTER_SPARK = ["tests/consumer", "tests/contract/postgres", "tests/crash"]
 """They mostly wait, need no Cassandra, and take about as long as the others go on after Spark's."""
+_interrupted = threading.Event()
+_running: list[subprocess.Popen[bytes]] = []
 
 
 def main(arguments: list[str]) -> NoReturn:
@@ -43,18 +47,19 @@ def main(arguments: list[str]) -> NoReturn:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
     )
     choice = parser.add_mutually_exclusive_group()
-    for flag in ("--slow", "--all", "--times"):
-        choice.add_argument(flag, action="store_true")
+    choice.add_argument("--slow", action="store_true")
+    choice.add_argument("--all", action="store_true")
+    choice.add_argument("--times", type=int, metavar="SINCE", help="in seconds since 1970")
     parser.add_argument("--part", choices=list(PARTS))
     parser.add_argument("--seed", type=int, help="default: fixed, or with --all a random one for each part")
     options, others = parser.parse_known_args(arguments)
     if options.part and not options.all:
         parser.error("--part needs --all")
-    if others and (options.slow or options.times):
+    if others and (options.slow or options.times is not None):
         parser.error(f"unknown arguments: {' '.join(others)}")
     os.chdir(Path(__file__).parents[1])
-    if options.times:
-        _print_times()
+    if options.times is not None:
+        _print_times(options.times)
         sys.exit(0)
     _fetch_jars(options.all)
     try:
@@ -77,9 +82,8 @@ def _run_chosen(options: argparse.Namespace, arguments: list[str]) -> Counts:
 
 
 def _run_tier(name: str, seed: int | None) -> Counts:
-    """Spark's tests get a process that runs nothing else, beside three for the rest: more than two cores need, since
-    many tests mostly wait for a server. The first tier's lint comes before Spark's tests, and in the second
-    `_AFTER_SPARK` follows them."""
+    """Spark's tests get a process that runs nothing else, beside the tier's workers. The first tier's lint comes before
+    Spark's tests, and in the second `_AFTER_SPARK` follows them."""
     tier, record = TIERS[name], results.load()
     chosen = ["-m", tier.markers, *(["--durations=25"] if name == "slow" else [])]
     apart = [["tests/spark"], *([_AFTER_SPARK] if name == "slow" else [])]
@@ -94,11 +98,8 @@ def _run_tier(name: str, seed: int | None) -> Counts:
         ignored = [f"--ignore={folder}" for folders in apart for folder in folders]
         with ThreadPoolExecutor(1) as thread:
             beside = thread.submit(run_apart)
-            return _run_pytest([*chosen, "-n", "3", *ignored], seed) + beside.result()
+            return _run_pytest([*chosen, "-n", str(tier.workers), *ignored], seed) + beside.result()
 
-    if name == "test":
-        record.tiers.clear()
-        results.save(record)
     result = record.tiers[name] = _measure(run_all, seed)
     results.save(record)
     print(f"\n{tier.command} took {format_time(result.wall_s)}. Left out: {tier.left_out}")
@@ -130,9 +131,9 @@ def _draw_seed(given: int | None) -> int:
     return secrets.randbelow(10**9) if given is None else given
 
 
-def _print_times() -> None:
-    """CI's aim is for both tiers together."""
-    recorded, total_s = results.load().tiers, 0.0
+def _print_times(since_s: int) -> None:
+    """CI's aim is for both tiers together. The last line counts the tests, unless that would hide a missing tier."""
+    recorded, total_s = {name: one for name, one in results.load().tiers.items() if one.started_s >= since_s}, 0.0
     for name, tier in TIERS.items():
         if (result := recorded.get(name)) is None:
             print(f"{tier.command}: not run")
@@ -141,13 +142,15 @@ def _print_times() -> None:
         total_s += result.wall_s
         took = f"{format_time(result.wall_s)}{together} (aim: {tier.aim_s // 60} min)"
         print(f"{tier.command}: {took}; {result.cpu_s:.0f} s of CPU")
-    print(sum((result.counts for result in recorded.values()), Counts()))
+    counts = sum((result.counts for result in recorded.values()), Counts())
+    print(counts if counts.failed or recorded.keys() == TIERS.keys() else "The run is incomplete.")
 
 
 def _measure(run: Callable[[], Counts], seed: int | None) -> Result:
-    commit, started_s, cpu_s = results.describe_commit(), time.monotonic(), sum(os.times()[:4])
+    commit, started_s, before = results.describe_commit(), time.time(), os.times()
     counts = run()
-    return Result(counts, commit, seed, time.monotonic() - started_s, sum(os.times()[:4]) - cpu_s)
+    after = os.times()
+    return Result(counts, commit, seed, started_s, after.elapsed - before.elapsed, sum(after[:4]) - sum(before[:4]))
 
 
 def _run_pytest(arguments: list[str], seed: int | None, title: str = "") -> Counts:
@@ -160,13 +163,37 @@ def _run_pytest(arguments: list[str], seed: int | None, title: str = "") -> Coun
 def _run(command: list[str], title: str, report: Path | None = None) -> Counts:
     """With a title, its output is held back and printed whole, under that title. Raises KeyboardInterrupt."""
     with tempfile.TemporaryFile("w+", errors="replace") as output:
-        code = subprocess.call(command, stdout=output if title else None, stderr=output if title else None)
+        code = _call(command, output if title else None)
         output.seek(0)
         if title and (code or report):
             print(f"\n{title}:\n{output.read()}", end="", flush=True)
         elif title:
             print(f"\n{title}: passed", flush=True)
     return results.count_tests(report, code) if report else Counts(failed=int(code != 0))
+
+
+def _call(command: list[str], output: IO[str] | None) -> int:
+    """Returns the command's exit code. After a signal it lets the command tidy up, starts no other, and raises
+    KeyboardInterrupt, in every thread."""
+    if not _interrupted.is_set():
+        with subprocess.Popen(command, stdout=output, stderr=output) as process:
+            _running.append(process)
+    if _interrupted.is_set():
+        raise KeyboardInterrupt
+    return process.returncode
+
+
+def handle_signals() -> None:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, _interrupt)
+
+
+def _interrupt(number: int, _: object) -> None:
+    """A terminal sends Ctrl-C to the commands too, and a second one would cut their teardown short."""
+    _interrupted.set()
+    if number != signal.SIGINT:
+        for process in _running:
+            process.send_signal(signal.SIGINT)
 
 
 def _fetch_jars(is_all: bool) -> None:
@@ -183,4 +210,5 @@ def _fetch_jars(is_all: bool) -> None:
 
 
 if __name__ == "__main__":
+    handle_signals()
     main(sys.argv[1:])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -31,6 +32,7 @@ class Result(msgspec.Struct, frozen=True):
     counts: Counts
     commit: str
     seed: int | None
+    started_s: float
     wall_s: float
     cpu_s: float
 
@@ -79,7 +81,9 @@ def describe_commit() -> str:
 
     try:
         commit = ask("rev-parse", "--short=8", "HEAD").decode().strip()
-        changes = ask("diff", "--binary", "HEAD") + ask("ls-files", "--others", "--exclude-standard")
+        new = [Path(os.fsdecode(name)) for name in ask("ls-files", "-z", "--others", "--exclude-standard").split(b"\0")]
+        changes = ask("diff", "--binary", "HEAD")
+        changes += b"".join(bytes(path) + hashlib.sha256(path.read_bytes()).digest() for path in new if path.is_file())
     except (OSError, subprocess.CalledProcessError):
         return ""
     return f"{commit}+{hashlib.sha256(changes).hexdigest()[:6]}" if changes else commit

@@ -12,11 +12,13 @@ from typing import NamedTuple
 
 
 class Tier(NamedTuple):
-    """`markers`: an expression for pytest's `-m`. `aim_s`: on two cores, after installation, and with the tier before.
+    """`markers`: an expression for pytest's `-m`. `workers`: pytest's processes; each has to collect the tests, so a
+    third pays only where many tests wait. `aim_s`: on two cores, after installation, and with the tier before.
     `left_out`: said at its end."""
 
     command: str
     markers: str
+    workers: int
     aim_s: int
     left_out: str
 
@@ -27,10 +29,11 @@ TIERS = {
     "test": Tier(
         "make test",
         f"not extended and {_FIRST}",
+        2,
         8 * 60,
         f"`make test-slow` runs the other tests with real servers, as CI does. {_EXTENDED}.",
     ),
-    "slow": Tier("make test-slow", f"not extended and not {_FIRST}", 20 * 60, f"{_EXTENDED}."),
+    "slow": Tier("make test-slow", f"not extended and not {_FIRST}", 3, 20 * 60, f"{_EXTENDED}."),
 }
 
 MAIN_JOBS = (

@@ -1,7 +1,9 @@
 """How the tests are divided into tiers and parts, and what `python -m tests` runs, records and prints."""
 
 import json
+import os
 import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -12,8 +14,8 @@ import yaml
 from tests import results
 from tests.__main__ import main
 from tests.parts import PARTS, find_part
-from tests.patching import replace_in
 from tests.tiers import MAIN_JOBS, TIERS
+from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 
@@ -71,7 +73,7 @@ class Runner:
         self.capsys, self.commit = capsys, "0123abcd"
         self.failing, self.crashing, self.interrupted = set(), set(), set()
 
-    def call(self, command, **_):
+    def call(self, command, output):
         self.started.append(command)
         if self.interrupted & set(command):
             raise KeyboardInterrupt
@@ -99,7 +101,7 @@ class Runner:
 @pytest.fixture
 def runner(monkeypatch, capsys, tmp_path):
     runner = Runner(capsys)
-    replace_in(monkeypatch, "tests.__main__", "subprocess.call", runner.call)
+    monkeypatch.setattr("tests.__main__._call", runner.call)
     monkeypatch.setattr("tests.__main__._fetch_jars", lambda is_all: None)
     monkeypatch.setattr(results, "RECORD", tmp_path / "results.json")
     monkeypatch.setattr(results, "describe_commit", lambda: runner.commit)
@@ -160,18 +162,6 @@ def test_the_last_line_counts_a_command_that_fails_without_a_failed_test(runner,
     assert "Left out: `make test-slow`" in runner.printed
 
 
-def test_the_times_are_those_of_the_last_run_of_ci(runner):
-    runner.run()
-    runner.run("--slow")
-    assert runner.run("--times") == (0, "10 passed, 0 failed")
-    assert re.findall(r"aim: (\d+) min", runner.printed) == ["8", "20"]
-
-    runner.run()
-
-    assert runner.run("--times") == (0, "4 passed, 0 failed")
-    assert "make test-slow: not run" in runner.printed
-
-
 def test_skipped_tests_and_errors_are_not_counted_as_passed(tmp_path):
     tests = "def test_a(): pass\ndef test_b(): assert 0\ndef test_c(): skip()\ndef test_d(no_such_fixture): pass"
     (tmp_path / "test_some.py").write_text(f"from pytest import skip\n{tests}")
@@ -180,3 +170,47 @@ def test_skipped_tests_and_errors_are_not_counted_as_passed(tmp_path):
     code = subprocess.run(words, cwd=tmp_path, capture_output=True).returncode
 
     assert str(results.count_tests(tmp_path / "report.xml", code)) == "1 passed, 2 failed, 1 skipped"
+
+
+def test_the_times_count_the_tests_only_if_both_tiers_ran_in_this_run_of_ci(runner):
+    runner.run()
+    assert runner.run("--times", "0") == (0, "The run is incomplete.")
+    runner.run("--slow")
+
+    assert runner.run("--times", "0") == (0, "10 passed, 0 failed")
+    assert re.findall(r"aim: (\d+) min", runner.printed) == ["8", "20"]
+    assert runner.run("--times", str(2**40)) == (0, "The run is incomplete.")
+
+
+def test_a_change_of_a_file_that_git_does_not_track_is_another_commit(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    subprocess.run(
+        "git init -q && git -c user.name=a -c user.email=a commit -qm a --allow-empty", shell=True, check=True
+    )
+    seen = [results.describe_commit()]
+
+    for text in ("a", "b", "b"):
+        (tmp_path / "new.py").write_text(text)
+        seen.append(results.describe_commit())
+
+    assert len(set(seen)) == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("send", [lambda pid: os.killpg(pid, signal.SIGINT), lambda pid: os.kill(pid, signal.SIGTERM)])
+def test_after_a_signal_the_commands_tidy_up_and_no_other_starts(send, tmp_path):
+    stand_in = (
+        "import time\ntry: open('log', 'a').write('begun '); time.sleep(100)\n"
+        "finally: time.sleep(0.5); open('log', 'a').write('tidied ')"
+    )
+    program = (
+        f"import sys, tests.__main__ as m; m.os.chdir({str(tmp_path)!r}); m.os.chdir = m._fetch_jars = lambda _: None\n"
+        f"m._PYTEST = m._LINT = [sys.executable, '-c', {stand_in!r}]; m.handle_signals(); m.main([])"
+    )
+    log = tmp_path / "log"
+
+    with subprocess.Popen([sys.executable, "-c", program], cwd=ROOT, start_new_session=True) as process:
+        wait_until(lambda: log.read_text() == "begun begun ", ignoring=FileNotFoundError)
+        send(process.pid)
+
+    assert (process.returncode, log.read_text()) == (130, "begun begun tidied tidied ")
