@@ -95,6 +95,14 @@ class FifoRules:
 
         assert of(await fifo.take()) == [1, 2, 3]
 
+    async def test_messages_that_return_together_precede_the_backlog_in_their_order(self, fifo: CacheBench) -> None:
+        await fifo.put(1, 2, 3, 4, 5, 6, group="a")
+        assert of(await fifo.take(3)) == [1, 2, 3]
+
+        await fifo.run_out()
+
+        assert of(await fifo.take()) == [1, 2, 3, 4, 5, 6]
+
     async def test_place_is_kept_however_often_received(self, fifo: CacheBench) -> None:
         await fifo.put(1, 2, group="a")
         for _ in range(4):

@@ -45,6 +45,17 @@ class TestLivingLeases(OnCassandra):
         assert await scanned(other, queue) == [stored_of(message, lease)]
         assert await other.leases(queue, [message.address, make.address()]) == [lease, None]
 
+    async def test_a_lease_of_twelve_hours_stays_in_cassandra_until_its_end(self, store, queue, make, clock, home):
+        message, hidden_s = make.message(), 12 * 3_600
+        until_ms = clock.now_ms() + hidden_s * 1_000
+        await store.append(queue, [message])
+
+        await store.lease(queue, [lease_of(message, until_ms=until_ms)])
+
+        where = f"WHERE queue_id = {queue.storage_id} AND minute = {until_ms // MINUTE_MS}"
+        ((ttl_s,),) = await ask(home.options, f"SELECT TTL(hidden_until_ms) FROM leases {where}")
+        assert ttl_s > hidden_s
+
     @pytest.mark.parametrize("every", [1, 3, 1_000])
     async def test_a_scan_reads_leases_in_proportion_to_the_messages_that_are_left(
         self, store, queue, make, clock, every

@@ -70,6 +70,19 @@ class LeaseContract:
 
         assert await scanned(reopened, queue) == [stored_of(message, lease_of(message, 5, 0))]
 
+    @pytest.mark.parametrize("until_ms", [0, 20_000])
+    async def test_a_stored_lease_is_replaced_when_its_receive_is_hidden_again(
+        self, home: Home, store: Store, queue: Queue, make: Maker, until_ms: int
+    ) -> None:
+        message = make.message()
+        await store.append(queue, [message])
+        await store.lease(queue, [lease_of(message, number=5, until_ms=10_000)])
+
+        await store.lease(queue, [lease_of(message, number=5, until_ms=until_ms)])
+        reopened = await home.reopen(store)
+
+        assert await scanned(reopened, queue) == [stored_of(message, lease_of(message, 5, until_ms))]
+
     async def test_a_lease_nobody_waits_for_is_kept_by_an_orderly_end(
         self, home: Home, store: Store, queue: Queue, make: Maker
     ) -> None:

@@ -112,6 +112,18 @@ def test_fifo_message_moves_with_its_id_as_deduplication_id(sqs: Any, new_fifo: 
     assert moved["Attributes"]["DeadLetterQueueSourceArn"] == arn(sqs, url)
 
 
+def test_fifo_message_gets_the_time_of_its_move_as_sent_time(sqs: Any, new_fifo: NewQueue) -> None:
+    dead = new_fifo()
+    url = new_fifo(RedrivePolicy=redrive(arn(sqs, dead)))
+    send_to_group(sqs, url, "g", "1")
+    held = receive_one(sqs, url)
+    time.sleep(0.01)  # Times are in milliseconds.
+    hide(sqs, url, held, 0)
+    assert receive(sqs, url) == []
+    moved = receive_one(sqs, dead)
+    assert int(moved["Attributes"]["SentTimestamp"]) > int(held["Attributes"]["SentTimestamp"])
+
+
 def test_policy_is_told_back_and_removed_by_an_empty_value(sqs: Any, pair: tuple[str, str]) -> None:
     url, dead = pair
     told = json.loads(attributes(sqs, url, "RedrivePolicy")["RedrivePolicy"])

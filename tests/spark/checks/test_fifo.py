@@ -82,6 +82,16 @@ def test_two_calls_must_not_hold_the_group_at_a_time() -> None:
     assert play.delivered(3, "b", 2) == [(Kind.FIFO_TWO_CONSUMERS, 1)]
 
 
+def test_a_batch_that_its_consumer_returned_early_may_be_received_again() -> None:
+    play = Play()
+    play.sent(1, 1, 2)
+    play.delivered(2, "a", 1, 2)
+    play.hidden(3, 1, until_ms=3)
+    play.hidden(3, 2, until_ms=3)
+
+    assert play.delivered(4, "b", 1, 2) == []
+
+
 def test_earlier_one_again_while_a_later_one_is_held_is_wrong() -> None:
     play = Play()
     play.sent(1, 1, 2)
