@@ -28,7 +28,7 @@ check: lint ## lint, types, layers and the quick tests; no services
 	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
 
 test: ## lint, types, the quick tests, and the main job on a real Redis, Cassandra, PostgreSQL, Spark, browser and boto3
-	@echo "make test takes about 8 minutes on two cores. The first run also installs its tools, in about 4 more."
+	@echo "make test takes about 10 minutes on two cores. The first run also installs its tools, in about 4 more."
 	@$(MAKE) --no-print-directory --silent --jobs=2 test-env provision
 	@$(PY) -m tests
 

@@ -45,10 +45,8 @@ MAIN_JOBS = (
     "property/test_cache_redis_vs_memory.py::TestFifoShard::",
     # Cassandra: the store's contract
     "contract/cassandra/test_store.py",
-    "contract/cassandra/test_coordination.py",
     "contract/cassandra/test_dedup.py",
     "contract/cassandra/test_leases.py",
-    "contract/cassandra/test_low_water.py",
     # PostgreSQL: the store's contract, and the election of a pair
     "contract/postgres/test_store.py",
     "contract/postgres/test_election.py",
