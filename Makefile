@@ -27,12 +27,12 @@ cluster-2dc: $(VENV)/.cluster ## run two data centres, each a Cassandra node, a 
 check: lint ## lint, types, layers and the quick tests; no services
 	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
 
-test: ## lint, types, the quick tests, and the main job on a real Redis, Cassandra, PostgreSQL, Spark, browser and boto3
+test: ## ten minutes: make check, and the central tests on a real Redis, Cassandra, PostgreSQL, Spark, browser and boto3
 	@echo "make test takes about 10 minutes on two cores. The first run also installs its tools, in about 4 more."
 	@$(MAKE) --no-print-directory --silent --jobs=2 test-env provision
 	@$(PY) -m tests
 
-test-slow: test-env provision ## the other tests that CI runs, after make test
+test-slow: test-env provision ## twenty minutes: only the tests of CI that make test leaves out
 	@$(PY) -m tests --slow
 
 test-all: lint test-env .venv-cli/.done ## all tests, for a night: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills SEED=7)

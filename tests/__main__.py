@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import secrets
 import signal
 import subprocess
@@ -38,6 +39,7 @@ _PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup"]
 _LINT = ["make", "--no-print-directory", "--silent", "lint"]
 _AFTER_SPARK = ["tests/consumer", "tests/contract/postgres", "tests/crash"]
 """They mostly wait, need no Cassandra, and take about as long as the others go on after Spark's."""
+_PROGRESS = re.compile(r"(?m)^[.sFEx]+ *\[ *\d+%\]\n")
 _interrupted = threading.Event()
 _running: list[subprocess.Popen[bytes]] = []
 
@@ -161,12 +163,13 @@ def _run_pytest(arguments: list[str], seed: int | None, title: str = "") -> Coun
 
 
 def _run(command: list[str], title: str, report: Path | None = None) -> Counts:
-    """With a title, its output is held back and printed whole, under that title. Raises KeyboardInterrupt."""
+    """With a title, its output is held back and printed under that title, without pytest's progress.
+    Raises KeyboardInterrupt."""
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         code = _call(command, output if title else None)
         output.seek(0)
         if title and (code or report):
-            print(f"\n{title}:\n{output.read()}", end="", flush=True)
+            print(f"\n{title}:\n{_PROGRESS.sub('', output.read())}", end="", flush=True)
         elif title:
             print(f"\n{title}: passed", flush=True)
     return results.count_tests(report, code) if report else Counts(failed=int(code != 0))
