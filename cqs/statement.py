@@ -1,0 +1,98 @@
+"""The audit's answer, as the field `statement` of `figures.json` and `report.json` has it.
+
+The Spark jobs write it, and the report and the console show it. Times are in ms since the epoch. Fields may be added.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Literal
+
+import msgspec
+
+WINDOW_MS = 60_000
+"""A message belongs to the window of this length in which it was sent."""
+
+WindowVerdict = Literal["proven", "pending", "unproven", "violated"]
+"""From best to worst. A window is pending until the journals of all servers have passed its end."""
+
+
+class Status(StrEnum):
+    """What a finding means for the verdict, worst first."""
+
+    VIOLATION = "violation"
+    UNDECIDED = "undecided"
+    """It is a violation, unless something that the journal lacks explains it."""
+    EXPLAINED = "explained"
+    """The guarantees allow it at a fault that did happen."""
+    PENDING = "pending"
+    """It is too recent to judge: files that are still to come may explain it."""
+    OPEN = "open"
+    """The message has not ended, and nothing shows that it is gone."""
+    ALLOWED = "allowed"
+
+
+class Counts(msgspec.Struct, frozen=True, kw_only=True):
+    """What became of some messages. Each acknowledged one is `ended`, `open`, `lost` or `undecided`."""
+
+    sent: int = 0
+    ended: int = 0
+    open: int = 0
+    lost: int = 0
+    undecided: int = 0
+    """Also counts deliveries that are undecided, and messages whose send is missing."""
+    duplicates: int = 0
+    """Deliveries after a message's first, for any reason."""
+    explained: int = 0
+    """Deliveries that a fault explains."""
+    violations: int = 0
+    """Broken guarantees other than losses."""
+
+
+class Window(Counts, frozen=True, kw_only=True):
+    """The messages of all queues that were sent from `from_ms` on, and before `until_ms`."""
+
+    from_ms: int
+    until_ms: int
+    verdict: WindowVerdict
+
+
+class Incident(msgspec.Struct, frozen=True, kw_only=True):
+    """A fault that a server recorded, or a time in which the journal lacks events."""
+
+    text: str
+    """A noun phrase that names no queue, such as "the loss of redis-1"."""
+    from_ms: int
+    until_ms: int
+    is_gap: bool = False
+
+
+class Example(msgspec.Struct, frozen=True, kw_only=True):
+    """A finding about one message, which was sent in the window that begins at `window_ms`."""
+
+    window_ms: int
+    status: Status
+    kind: str
+    account: str = ""
+    queue: str = ""
+    message_id: str = ""
+    address: str = ""
+    at_ms: int = 0
+    cause: str = ""
+    """The `text` of the incident that explains it, or leaves it undecided."""
+    detail: str = ""
+
+
+class Statement(Counts, frozen=True, kw_only=True):
+    """Until when every message is accounted for, and how."""
+
+    text: str
+    """The answer in one line. It names servers, but no queue or account."""
+    from_ms: int
+    until_ms: int
+    """0 if no time is accounted for yet."""
+    windows: tuple[Window, ...] = ()
+    """In order of time. Those without a message or a gap are left out, and those older than a day are hours."""
+    incidents: tuple[Incident, ...] = ()
+    examples: tuple[Example, ...] = ()
+    """A bounded choice, worst first. The table `findings` has all."""
