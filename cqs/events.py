@@ -187,6 +187,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive: a `Definition` as JSON."""
     calls: str = ""
     """alive: a list of `CallCounts` as JSON."""
+    faults: str = ""
+    """alive: the faults that this server has seen since its last such event (`cqs.faults`)."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

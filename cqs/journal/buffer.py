@@ -63,6 +63,7 @@ class Alive(NamedTuple):
     batch_size: int = 0
     definition: str = ""
     calls: str = ""
+    faults: str = ""
 
 
 _NAMES = {

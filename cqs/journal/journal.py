@@ -17,6 +17,7 @@ from cqs import ids
 from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName
+from cqs.faults import Fault, encode_faults
 from cqs.journal.buffer import Alive, Buffer, measure_attributes
 from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
@@ -190,6 +191,12 @@ class Journal:
         """Writes what the store's record says of these runs."""
         if runs:
             self._put_alive(encode_runs(runs))
+
+    def tell_faults(self, faults: Sequence[Fault]) -> None:
+        """Writes faults that this server has seen."""
+        if faults:
+            self.tell_nothing()
+            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(faults=encode_faults(faults))])
 
     def _put_alive(self, runs: str = "") -> None:
         self.tell_nothing()
