@@ -1,0 +1,70 @@
+"""The layout of the audit's time line, and the report's section, which needs no Spark."""
+
+from __future__ import annotations
+
+import re
+
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from cqs.statement import WINDOW_MS, Statement, Window
+from cqs.timeline import COLUMNS_MAX, lay_out, select_all, select_period
+from spark_jobs.report.timeline import render_timeline
+from tests.statements import DAY_MS, HOUR_MS, LOST_ID, NOON_MS, build_minute, build_month
+
+MONTH = build_month()
+
+
+def test_one_bad_minute_of_a_month_fills_a_column_at_every_scale():
+    period, lengths = select_all(MONTH), []
+    for _ in range(4):
+        [period] = [one.period for one in lay_out(MONTH, period) if one.period.verdict == "violated"]
+        lengths.append(period.until_ms - period.from_ms)
+
+    assert lengths == [DAY_MS, HOUR_MS, 2 * WINDOW_MS, WINDOW_MS]
+    assert period.label == "2026-12-31 16:00 to 16:01 UTC: violated"
+    assert period.summary == "500 sent, 498 ended, 2 lost"
+    assert not period.is_cut
+
+
+@given(st.sets(st.integers(1, 3_000) | st.integers(1, 10**20), min_size=1))
+def test_every_window_and_the_mark_are_in_exactly_one_of_a_few_columns(minutes):
+    windows = [
+        Window(from_ms=at * WINDOW_MS, until_ms=(at + 1) * WINDOW_MS, verdict="proven") for at in sorted(minutes)
+    ]
+    statement = Statement(text="", from_ms=0, until_ms=windows[0].until_ms, windows=tuple(windows))
+
+    columns = lay_out(statement, select_all(statement))
+
+    assert len(columns) <= COLUMNS_MAX
+    assert [window for one in columns for window in one.period.windows] == windows
+    assert sum(one.mark_percent is not None for one in columns) == 1
+
+
+def test_a_minute_that_was_merged_leads_to_its_hour():
+    period = select_period(MONTH, MONTH.from_ms + WINDOW_MS, MONTH.from_ms + 2 * WINDOW_MS)
+
+    assert [one.period.windows for one in lay_out(MONTH, period)] == [MONTH.windows[:1]]
+
+
+def test_time_without_a_window_is_idle_only_if_it_is_accounted_for():
+    statement = replace(build_minute(), windows=())
+    columns = lay_out(statement, select_period(statement, statement.from_ms, NOON_MS + WINDOW_MS))
+
+    assert [one.period.verdict for one in columns] == ["idle", "pending"]
+
+
+def test_the_report_links_each_column_to_its_messages():
+    html = render_timeline(MONTH)
+    periods = dict(part.split('"', 1) for part in html.split('<div class="period" id="')[1:])
+    [violated] = re.findall(r'class="violated" href="#([^"]+)', html)
+    *_, latest = periods.values()
+
+    assert re.findall(r'href="#([^"]+)', html) == list(periods)
+    assert LOST_ID in periods[violated] and "&lt;b&gt;not in" in periods[violated] and "is cut" not in periods[violated]
+    assert "▲2 the loss of redis-1, 2027-01-01 11:40 UTC" in latest and "is cut" in latest
+
+
+def test_a_statement_of_no_time_has_no_section():
+    assert render_timeline(Statement(text="", from_ms=0, until_ms=0)) == ""
