@@ -12,27 +12,27 @@ import os
 import re
 import shutil
 import tempfile
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+from cqs.journal.bucket_errors import summarize
+from cqs.journal.bucket_settings import read_settings
 from cqs.util import files, system
+
+if TYPE_CHECKING:
+    from obstore.store import S3Store
 
 HOUR_MS = 3_600_000
 _SUFFIX = ".jsonl.gz"
 _PROBE = ".write-check"
 _S3_URL = re.compile(r"s3://(?P<bucket>[A-Za-z0-9._-]+)(/(?P<prefix>[^?#@]*))?")
-_ENDPOINT = re.compile(r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:(?P<port>\d{1,5}))?(/[\w./-]*)?", re.ASCII)
-_CREDENTIALS = (
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_SKIP_SIGNATURE",
-)
+_CHECKSUM_DEMAND = re.compile(r"Content-?MD5|x-amz-checksum", re.IGNORECASE)
+_environment_lock = threading.Lock()
 
 
 class Entry(NamedTuple):
@@ -45,6 +45,9 @@ class Entry(NamedTuple):
 
 class Archive(ABC):
     """The files below one URL."""
+
+    warnings: tuple[str, ...] = ()
+    """A sentence for each variable that is set, but has no effect."""
 
     def put(self, path: Path, now_ms: int) -> None:
         """Stores the file durably, in the folder of that hour. May be repeated."""
@@ -127,18 +130,21 @@ class _Directory(Archive):
 
 class _Bucket(Archive):
     def __init__(self, bucket: str, prefix: str) -> None:
+        self._bucket, self._prefix = bucket, prefix
+        self._config, self._client_options, self.warnings = read_settings(bucket, os.environ)
+        self._store = self._build_store()
+
+    def _build_store(self, **config: str) -> S3Store:
         try:
             from obstore.store import S3Store
         except ImportError as error:
             raise OSError("the S3 client is not installed: pip install 'cqs-server[s3]'") from error
-        _check_credentials()
-        endpoint = _read_endpoint()
-        with _raising_os_errors():
-            self._store = S3Store(
-                bucket,
-                prefix=prefix or None,
-                config={"endpoint": endpoint} if endpoint else {},
-                client_options={"allow_http": endpoint.startswith("http:"), "timeout": timedelta(seconds=60)},
+        with _raising_os_errors(), _hiding_empty_variables():
+            return S3Store(
+                self._bucket,
+                prefix=self._prefix or None,
+                config=cast(Any, self._config | config),
+                client_options=cast(Any, self._client_options),
                 retry_config={"max_retries": 2, "retry_timeout": timedelta(seconds=10)},
             )
 
@@ -148,6 +154,16 @@ class _Bucket(Archive):
         target.write_bytes(data)
 
     def _write(self, key: str, data: bytes) -> None:
+        """Object Lock demands a checksum, which not every storage accepts. So it is sent from the first demand on."""
+        try:
+            self._put(key, data)
+        except OSError as error:
+            if not _CHECKSUM_DEMAND.search(str(error)) or "checksum_algorithm" in self._store.config:
+                raise
+            self._store = self._build_store(checksum_algorithm="SHA256")
+            self._put(key, data)
+
+    def _put(self, key: str, data: bytes) -> None:
         with _raising_os_errors():
             self._store.put(key, data, use_multipart=False)  # The parts of a broken upload would stay, and be billed.
 
@@ -159,46 +175,29 @@ class _Bucket(Archive):
                         yield Entry(one["path"], one["size"], round(one["last_modified"].timestamp() * 1_000))
 
 
-def _read_endpoint() -> str:
-    """The URL of the storage; "" = Amazon's. obstore panics at a malformed one."""
-    for name in ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"):
-        if name in os.environ:
-            match = _ENDPOINT.fullmatch(os.environ[name])
-            if match is None or int(match["port"] or 0) > 65_535:
-                raise OSError(f'{name} must be unset, or a URL such as "https://s3.example.org"')
-            return match[0]
-    return ""
-
-
-def _check_credentials() -> None:
-    """obstore panics at a line break in a header, and uses the machine's role even if told to use a profile or none."""
-    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
-        if not os.environ.get(name, "").isprintable():
-            raise OSError(f"{name} has a line break or another invisible character: remove it")
-    if any(os.environ.get(name) for name in _CREDENTIALS):
-        return
-    if os.environ.get("AWS_PROFILE") or os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true":
-        raise OSError("there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; no profile is read")
+@contextmanager
+def _hiding_empty_variables() -> Iterator[None]:
+    """obstore takes "" for a value, and no argument can unset one. `os.environ` stays as it is."""
+    with _environment_lock:
+        empty = [name for name, value in os.environ.items() if name.startswith("AWS_") and not value]
+        for name in empty:
+            os.unsetenv(name)
+        try:
+            yield
+        finally:
+            for name in empty:
+                os.putenv(name, "")
 
 
 @contextmanager
 def _raising_os_errors() -> Iterator[None]:
     try:
         yield
-    except Exception as error:
+    except BaseException as error:
+        if not isinstance(error, Exception) and type(error).__name__ != "PanicException":  # It can't be imported.
+            raise
         kind = FileNotFoundError if isinstance(error, FileNotFoundError) else OSError
-        raise kind(_summarize(str(error))) from None
-
-
-def _summarize(text: str) -> str:
-    """The reason in one of obstore's errors, without its URLs and the response's body: both may hold a token."""
-    if code := re.search(r"<Code>([\w.]{1,64})</Code>", text):
-        return f"the storage answered {code[1]}"
-    if status := re.search(r"status code: (\d{3}[A-Za-z ]*)", text):
-        return f"the storage answered {status[1]}"
-    reason = re.sub(r"://(?:[^\s/]*@)?([^\s/?]*)\S*( in [\d.]+\w+)?", r"://\1", text.partition("\n")[0])
-    cause = re.search(r'message: "([^"]+)"|(TimedOut|InvalidCertificate|dns error)', text)
-    return re.sub(r", after \d+ retries.* - ", " - ", reason) + (f" ({cause[1] or cause[2]})" if cause else "")
+        raise kind(summarize(str(error), os.environ)) from None
 
 
 def _name_hour(time_ms: int) -> str:

@@ -7,18 +7,22 @@ the files of its last term.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 import structlog
 
 from cqs.clock import Clock
+from cqs.journal.archive import open_archive
 from cqs.journal.uploading import Backlog
 from cqs.util.child_process import Child
 
 RESTART_S = 1.0
 STOP_S_MAX = 120.0
 LATE_S = 60.0
+NEW_REASON_MS = 60_000
+"""A new reason for the same outage is logged at most this often: it may differ only in a request's id."""
 _log = structlog.get_logger("cqs.journal")
 
 
@@ -32,6 +36,7 @@ class Uploader:
         self._child: Child | None = None
         self._is_stopping = False
         self._running: asyncio.Task[bool]
+        self._logged_failure, self._logged_ms = "", 0
         self.backlog = Backlog()
 
     @property
@@ -48,6 +53,9 @@ class Uploader:
         )
 
     async def __aenter__(self) -> Uploader:
+        with suppress(OSError):  # The process fails in the same way, which is logged.
+            for warning in open_archive(self._url).warnings:
+                _log.warning("journal_variable_unused", reason=warning)
         self._running = asyncio.create_task(self._keep_running())
         return self
 
@@ -97,7 +105,10 @@ class Uploader:
             self._child.send(b"goodbye")
 
     def _note(self, backlog: Backlog) -> None:
-        if backlog.failure and not self.backlog.failure:
+        now_ms = self._clock.now_ms()
+        is_new = backlog.failure != self._logged_failure and now_ms - self._logged_ms >= NEW_REASON_MS
+        if backlog.failure and (is_new or not self.backlog.failure):
+            self._logged_failure, self._logged_ms = backlog.failure, now_ms
             _log.warning("journal_upload_failed", url=self._url, reason=backlog.failure)
         elif self.backlog.failure and not backlog.failure:
             _log.info("journal_upload_resumed", url=self._url)
