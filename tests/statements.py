@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cqs import ids
 from cqs.identity import DEFAULT_ACCOUNT
 from cqs.statement import WINDOW_MS, Example, Incident, Statement, Status, Window
 
@@ -9,7 +10,7 @@ HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 NOON_MS = 1_798_804_800_000
 """2027-01-01 12:00 UTC."""
 OTHER_ACCOUNT = "111122223333"
-LOST_ID = "01a2ce8b-d400-7000-8000-000000000001"
+LOST_ID = ids.text_of(ids.first_at(NOON_MS))
 LINE = (
     "Accounted for until 12:00. 1,204,113 ended, 0 open, 2 lost. 105 duplicates, explained by the loss of redis-1. "
     "3 undecided, in the crash of api-2."

@@ -16,6 +16,9 @@ import msgspec
 from cqs import ids
 from cqs.identity import ACCOUNT_ID
 from cqs.queue import QueueName
+from cqs.statement import Statement
+
+from .statements import parse_statement
 
 FILES_MAX = 500
 DEPTH_MAX = 3
@@ -35,7 +38,7 @@ FIGURES = "report.json"
 DRILLS, PAGE, STREAM = "drills.json", "report.html", "figures.json"
 READ_MAX = 50
 """Number of files that are read for the list, newest first."""
-READ_BYTES_MAX = 4_000_000
+READ_BYTES_MAX = 6_000_000
 DRILLS_MAX = 200
 T = TypeVar("T")
 VERDICT_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
@@ -151,6 +154,9 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
     duplicates: int
     view: str
     changed_ms: int
+    is_stream: bool = False
+    statement: Statement | None = None
+    """Without its windows, incidents and examples."""
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):
@@ -201,9 +207,12 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
     ]
     found = []
     for report in figures[:READ_MAX]:
-        parsed = _decoded(read(report.name), _Summary)
+        content = read(report.name) or b""
+        parsed = _decoded(content, _Summary)
         if parsed is not None and parsed.verdict.state in VERDICT_KINDS:
             page = PurePosixPath(report.name).with_name(PAGE).as_posix()
+            if statement := parse_statement(content):
+                statement = msgspec.structs.replace(statement, windows=(), incidents=(), examples=())
             found.append(
                 Audit(
                     name=page if page in names else report.name,
@@ -215,6 +224,8 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
                     duplicates=parsed.totals.duplicates,
                     view=parsed.view,
                     changed_ms=report.changed_ms,
+                    is_stream=PurePosixPath(report.name).name == STREAM,
+                    statement=statement,
                 )
             )
     return found

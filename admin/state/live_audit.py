@@ -8,10 +8,13 @@ from typing import Annotated, Literal
 import aiohttp
 import msgspec
 
+from cqs.statement import Statement
+
+from ..queries.statements import NUMBER_MAX, STALE_MS, parse_statement
+
 TIMEOUT_S = 5
 BYTES_MAX = 20_000_000
-STALE_MS = 900_000
-"""Even an idle server finishes a journal file every ten minutes by default."""
+_Count = Annotated[int, msgspec.Meta(ge=-NUMBER_MAX, le=NUMBER_MAX)]
 _Time = Annotated[int, msgspec.Meta(ge=0, lt=10**14)]
 
 
@@ -21,11 +24,11 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 class Totals(msgspec.Struct, frozen=True):
-    acknowledged: int = 0
-    waiting: int = 0
-    lost: int = 0
-    perhaps_ended: int = 0
-    duplicates: int = 0
+    acknowledged: _Count = 0
+    waiting: _Count = 0
+    lost: _Count = 0
+    perhaps_ended: _Count = 0
+    duplicates: _Count = 0
 
 
 class Loss(msgspec.Struct, frozen=True):
@@ -53,6 +56,7 @@ class LiveAudit(msgspec.Struct, frozen=True):
 
     figures: Figures | None = None
     problem: str = ""
+    statement: Statement | None = None
 
 
 NOT_ANSWERED = LiveAudit(problem="has not answered yet")
@@ -84,6 +88,6 @@ async def _parse_response(response: aiohttp.ClientResponse) -> LiveAudit:
         if len(content) > BYTES_MAX:
             return LiveAudit(problem=f"sent more than {BYTES_MAX:,} bytes")
     try:
-        return LiveAudit(msgspec.json.decode(content, type=Figures))
+        return LiveAudit(msgspec.json.decode(content, type=Figures), statement=parse_statement(content))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return LiveAudit(problem="sent something other than an audit's figures")

@@ -10,21 +10,26 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from cqs.statement import Statement
+
 from ..context import RequestContext
 from ..exports import attachment
 from ..queries import reports
 from ..queries.reports import (
     DRILLS,
     FIGURES,
+    PAGE,
+    STREAM,
     Audit,
     Drill,
-    Finding,
     Report,
     parse_drills,
     parse_findings,
     read_audits,
 )
+from ..queries.statements import is_stalled, parse_statement
 from ..security.headers import REPORT_POLICY
+from .timeline import build_timeline
 
 SHOWN_AS_TEXT_MAX = 400_000
 LIVE_ROWS_MAX = 20
@@ -49,17 +54,27 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     about = context.console.about
     live = await context.console.live_audit.get() if about.audit_url else None
     losses = live.figures.lost if live and live.figures else ()
+    statement = live.statement if live else None
     journal = shlex.quote(str(about.journal_url or about.journal or "JOURNAL_DIR"))
     return context.page(
         "reports.html",
         listing=listing,
         directory=str(directory or ""),
         live=live,
+        statement=statement,
+        timeline=build_timeline(context, statement) if statement else None,
+        is_stalled=_is_stalled(context, statement),
+        stalled={one.name for one in listing.audits if one.is_stream and _is_stalled(context, one.statement)},
         losses=[one for one in losses if context.viewer.sees(one.account or "")],
         rows_max=LIVE_ROWS_MAX,
         verdict_kinds=reports.VERDICT_KINDS,
         stream_command=f"cqs audit stream {journal} --output audit --metrics-port 9325",
     )
+
+
+def _is_stalled(context: RequestContext, statement: Statement | None) -> bool:
+    is_uploaded = bool(context.console.about.journal_url)
+    return statement is not None and is_stalled(statement, context.now_ms, is_uploaded=is_uploaded)
 
 
 async def _list_in_thread(directory: Path) -> _Listing:
@@ -83,23 +98,28 @@ async def show(context: RequestContext) -> web.StreamResponse:
     name, content, content_type = await _read(context)
     is_text = content_type.startswith("text/plain") or content_type in ("application/json", "text/csv; charset=utf-8")
     text = content[:SHOWN_AS_TEXT_MAX].decode("utf-8", "replace") if is_text else ""
+    file, figures = PurePosixPath(name).name, await _read_figures(context, name)
+    statement = parse_statement(figures if file == PAGE else content) if file in (PAGE, FIGURES, STREAM) else None
     return context.page(
         "report.html",
         name=name,
+        statement=statement,
+        timeline=build_timeline(context, statement) if statement else None,
+        is_stale=file == STREAM and _is_stalled(context, statement),
         text=text,
         is_text=is_text,
         is_cut=len(content) > SHOWN_AS_TEXT_MAX,
-        drills=parse_drills(content) if name.rpartition("/")[2] == DRILLS else [],
-        findings=[one for one in await _findings(context, name) if context.viewer.sees(one.queue.account)],
+        drills=parse_drills(content) if file == DRILLS else [],
+        findings=[one for one in parse_findings(figures) if context.viewer.sees(one.queue.account)],
     )
 
 
-async def _findings(context: RequestContext, name: str) -> list[Finding]:
-    """The findings in the figures beside the report, or in the report if it is the figures."""
+async def _read_figures(context: RequestContext, name: str) -> bytes:
+    """The figures beside the report, or the report if it is the figures; empty if there are none."""
     directory = context.console.about.reports
     beside = (PurePosixPath(name).parent / FIGURES).as_posix()
     found = await asyncio.to_thread(reports.read, directory, beside) if directory is not None else None
-    return parse_findings(found[0]) if found is not None else []
+    return found[0] if found is not None else b""
 
 
 async def raw(context: RequestContext) -> web.StreamResponse:

@@ -166,7 +166,8 @@ display:inline-block;width:10px;height:10px;border-radius:2px;margin-right:5px}
 dl{display:grid;grid-template-columns:max-content 1fr;gap:2px 16px;margin:0 0 12px}dt{color:var(--soft)}dd{margin:0;
 overflow-wrap:anywhere}
 .timeline{display:grid;grid-template-columns:repeat(auto-fit,minmax(24px,1fr));gap:0 2px;padding:0;list-style:none}
-.timeline li{position:relative;padding-top:16px;font:11px/14px system-ui}.timeline small{display:block;width:42px}
+.timeline li{position:relative;padding-top:16px;font:11px/14px system-ui}
+.timeline small{display:block;width:42px;font:inherit}
 .timeline i{position:absolute;top:0;translate:-50%;font:14px/1 system-ui}
 .timeline b{display:block;min-height:14px;text-align:center;font:10px/14px system-ui;overflow-wrap:normal}
 .timeline b:not(:empty):before{content:"▲";display:inline-block}
@@ -176,6 +177,7 @@ text-align:center;text-decoration:none}.timeline .pending{border-style:dashed}.t
 .timeline .violated{background:var(--violated);color:var(--ground)}
 .symbols{display:flex;flex-wrap:wrap;gap:0 14px;color:var(--soft);font-size:12px}
 .period{scroll-margin-top:40vh;margin-bottom:16px}.period:not(:target){display:none}.period table{font-size:13px}
+.period td{white-space:normal}.period table{min-width:900px}
 """
 
 

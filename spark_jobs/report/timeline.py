@@ -8,7 +8,7 @@ from cqs import timeline
 from cqs.statement import Statement
 from spark_jobs.report.html import bullets, section, table
 
-_HEAD = {name: name for name in ("account", "queue", "status", "kind", "sent", "message", "cause", "detail")}
+_HEAD = {name: name for name in ("account", "queue", "status", "kind", "window", "message", "cause", "detail")}
 _CUT = "<p>This list is cut. The audit's tables <code>findings</code> and <code>messages</code> have all.</p>"
 
 
@@ -34,7 +34,7 @@ def _render_column(column: timeline.Column) -> str:
 
 def _render_period(period: timeline.Period) -> str:
     rows = [
-        asdict(one) | {"sent": timeline.format_time(one.window_ms), "message": one.message_id or one.address}
+        asdict(one) | {"window": timeline.format_time(one.window_ms), "message": one.message_id or one.address}
         for one in timeline.sort_by_queue(period.examples)
     ]
     return (

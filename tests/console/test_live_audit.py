@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 from contextlib import ExitStack
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from cqs.admin.console import About
-from cqs.admin.state.live_audit import STALE_MS
+from cqs.admin.queries.statements import STALE_MS, STALE_WITH_UPLOADS_MS
 from cqs.admin.state.probes import PROBE_INTERVAL_MS
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from spark_jobs.stream.exporter import serve_figures
 from tests.console.desk import make_desk
+from tests.statements import LINE, LOST_ID, build_minute, build_month
 from tests.unit.sources import ROOT
 
 RECORDED = json.loads((ROOT / "tests/compat/streams/version-2/output/figures.json").read_text())
@@ -40,7 +44,7 @@ async def desk(tmp_path, running, monkeypatch):
 
 def publish(desk, folder, **figures):
     fresh = {"read_until_ms": desk.bench.engine.clock.now_ms(), "verdict": {"state": "proven"}}
-    (folder / "figures.json").write_text(json.dumps(RECORDED | fresh | figures))
+    (folder / "figures.json").write_text(json.dumps(msgspec.to_builtins(RECORDED | fresh | figures)))
 
 
 async def test_a_proof_ends_when_the_audit_falls_behind_or_stops(desk, tmp_path, running):
@@ -108,3 +112,82 @@ async def test_without_an_audit_the_page_says_how_to_start_one(about, words):
     desk = await make_desk(about=about)
     async with desk.client:
         assert words in (await desk.get("/reports")).words
+
+
+async def choose_column(desk, verdict, path="/reports"):
+    link = re.search(rf'class="{verdict}" href="/ADMIN([^"#]+)', (await desk.get(path)).text)
+    return await desk.get(html.unescape(link[1]))
+
+
+async def test_a_statement_that_stops_advancing_is_not_green_although_events_are_read(desk, tmp_path):
+    statement = build_minute(desk.bench.clock.now_ms())
+    publish(desk, tmp_path, statement=statement)
+    page = await desk.get("/reports")
+    assert f"Live audit proven {statement.text}" in page.words and "timeline stale" not in page.text
+
+    desk.bench.clock.advance_ms(STALE_MS + 1)
+    publish(desk, tmp_path, statement=statement)
+    page = await desk.get("/reports")
+    assert "not advancing" in page.words and "badge good" not in page.text and "timeline stale" in page.text
+
+
+async def test_a_null_statement_shows_the_totals(desk, tmp_path):
+    publish(desk, tmp_path, statement=None)
+    page = await desk.get("/reports")
+
+    assert PROVEN in page.text and "Acknowledged" in page.words
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"until_ms": 0},
+        {"until_ms": 10**17},
+        {"until_ms": 10**400},
+        {"lost": -1},
+        {"text": None},
+        {"windows": [{"from_ms": 9, "until_ms": 1, "verdict": "proven"}]},
+        {"windows": [{"from_ms": 1, "until_ms": 9, "verdict": "proven", "sent": 10**400}]},
+        {"windows": [{"from_ms": 1, "until_ms": 9, "verdict": "proven"}] * 20_001},
+        {"until_ms": 1, "incidents": [{"text": "<i>" * 99_000, "from_ms": -(10**400), "until_ms": 10**400}]},
+    ],
+)
+@pytest.mark.parametrize("state", ["proven", "violated"])
+async def test_an_absurd_statement_proves_nothing_and_hides_no_violation(desk, tmp_path, fields, state):
+    statement = msgspec.to_builtins(build_minute(desk.bench.clock.now_ms())) | fields
+    publish(desk, tmp_path, statement=statement, verdict={"state": state})
+
+    for query in ("", f"?from=0&until={10**17}&page=99", "?from=x&until=-1"):
+        page = await desk.get("/reports" + query)
+        assert page.status == 200 and len(page.text) < 50_000
+        assert "badge good" not in page.text and "<i>" not in page.text
+        assert ("badge danger" in page.text) == (state == "violated")
+
+
+@pytest.mark.parametrize("role", [Role.ADMINISTRATOR, Role.READ_ONLY])
+async def test_a_column_leads_to_the_messages_that_the_viewer_may_see(desk, tmp_path, role):
+    publish(desk, tmp_path, statement=build_month(desk.bench.clock.now_ms()))
+    await desk.add_user("root", Role.ADMINISTRATOR)
+    await desk.add_user("viewer", role, DEFAULT_ACCOUNT)
+    await desk.log_in("viewer")
+
+    page = await choose_column(desk, "violated")
+
+    assert LOST_ID in page.words and "<b>not in the store" in page.words
+    assert f"messages/{LOST_ID}" not in page.text, "the queue does not exist"
+    assert ("their-" in page.text or OTHER in page.text) == (role is Role.ADMINISTRATOR)
+    assert "is cut" in (await choose_column(desk, "unproven")).words
+
+
+@pytest.mark.parametrize(("figures", "name"), [("report.json", "report.html"), ("figures.json", "figures.json")])
+async def test_a_report_begins_with_its_statement_and_only_a_streams_goes_out_of_date(tmp_path, figures, name):
+    desk = await make_desk(about=About(reports=tmp_path, journal_url="s3://bucket/cqs"))
+    (tmp_path / name).touch()
+    publish(desk, tmp_path, statement=build_month(desk.bench.clock.now_ms() - STALE_WITH_UPLOADS_MS - 1))
+    (tmp_path / "figures.json").rename(tmp_path / figures)
+
+    async with desk.client:
+        for path in ("/reports", f"/reports/{name}"):
+            words = (await desk.get(path)).words
+            assert LINE in words and ("out of date" in words) == (figures == "figures.json")
+        assert LOST_ID in (await choose_column(desk, "violated", f"/reports/{name}")).words

@@ -1,0 +1,44 @@
+"""An audit's statement as the console reads it: checked, since another process wrote it, and judged by its age."""
+
+from __future__ import annotations
+
+import msgspec
+
+from cqs.statement import Counts, Statement
+
+ENTRIES_MAX = 20_000
+"""Of windows, incidents and examples together; several times what an audit writes."""
+NUMBER_MAX = 10**17
+STALE_MS = 900_000
+"""Even an idle server finishes a journal file every ten minutes by default."""
+STALE_WITH_UPLOADS_MS = 300_000
+"""With a `journal_url`, the audit is normally at most two minutes behind."""
+UNREADABLE = Statement(text="The audit's statement can't be read.", from_ms=0, until_ms=0)
+"""Stands for an invalid statement. It accounts for no time, and the audit's other figures still show."""
+
+
+class _Figures(msgspec.Struct):
+    statement: Statement | None = None
+
+
+def parse_statement(content: bytes | bytearray) -> Statement | None:
+    """The statement in an audit's figures; None if they have none."""
+    try:
+        statement = msgspec.json.decode(content, type=_Figures).statement
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return UNREADABLE if b'"statement"' in content else None
+    return statement if statement is None or _is_valid(statement) else UNREADABLE
+
+
+def is_stalled(statement: Statement, now_ms: int, *, is_uploaded: bool) -> bool:
+    """Whether a stream's time has stopped advancing, or a wrong clock has put it far ahead, which would hide that."""
+    return abs(now_ms - statement.until_ms) > (STALE_WITH_UPLOADS_MS if is_uploaded else STALE_MS)
+
+
+def _is_valid(statement: Statement) -> bool:
+    names = ("from_ms", "until_ms", *Counts.__struct_fields__)
+    return (
+        len(statement.windows) + len(statement.incidents) + len(statement.examples) <= ENTRIES_MAX
+        and all(0 <= getattr(one, name) <= NUMBER_MAX for one in (statement, *statement.windows) for name in names)
+        and all(one.from_ms < one.until_ms for one in statement.windows)
+    )

@@ -1,0 +1,79 @@
+"""One bad minute of a month leads to its messages, in the live audit and in a report without scripts."""
+
+from __future__ import annotations
+
+import time
+
+import msgspec
+import pytest
+from playwright.sync_api import expect
+
+from spark_jobs.report.html import STYLE
+from spark_jobs.report.timeline import render_timeline
+from spark_jobs.stream.exporter import serve_figures
+from tests.console.browser.eye import DESK, NARROW
+from tests.console.browser.world import client
+from tests.needs import needs
+from tests.sdk.server_process import ServerProcess
+from tests.statements import LOST_ID, build_month
+
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.parametrize(("size", "theme"), [(DESK, "light"), (NARROW, "dark")]),
+]
+
+
+@pytest.fixture(scope="module")
+def audited(tmp_path_factory):
+    """The URL of a server whose live audit and report have a month's statement."""
+    data = tmp_path_factory.mktemp("timeline") / "data"
+    month, reports = build_month(int(time.time() * 1_000)), data / "reports"
+    figures = {"verdict": {"state": "violated"}, "totals": {}, "read_until_ms": month.until_ms, "statement": month}
+    with serve_figures(str(data.parent), "127.0.0.1", 0) as port:
+        server = ServerProcess(data, "--audit-url", f"http://127.0.0.1:{port}")
+        server.start()
+        try:
+            client(server.url).create_queue(QueueName="orders")
+            reports.mkdir()
+            for path in (data.parent / "figures.json", reports / "report.json"):
+                path.write_bytes(msgspec.json.encode(figures))
+            head = f'<!doctype html><html lang="en"><title>Audit</title><style>{STYLE}</style>'
+            (reports / "report.html").write_text(f"{head}<main>{render_timeline(month)}</main>")
+            yield server.url
+        finally:
+            assert server.stop() == 0, server.log
+
+
+@needs("chromium", "npm")
+def test_the_keyboard_leads_from_the_live_audit_to_a_lost_message(audited, look, axe, size, theme):
+    eye = look(size, theme, base=audited)
+    page = eye.open("/reports")
+    column = page.locator(".timeline .violated")
+    assert column.bounding_box()["width"] >= 24
+    assert not eye.overflow() and not eye.accessibility(axe)
+    eye.picture(f"timeline-{theme}")
+
+    column.focus()
+    page.evaluate("new Promise(done => { document.addEventListener('fresh', () => done()); cqs.refresh(); })")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("link", name=LOST_ID)).to_be_visible()
+    eye.wait_for_scripts()
+    assert not eye.overflow() and not eye.find_squeezed() and not eye.accessibility(axe)
+    eye.picture(f"timeline-period-{theme}")
+
+    eye.expect("404")
+    page.get_by_role("link", name=LOST_ID).press("Enter")
+    expect(page.get_by_role("heading", name="History")).to_be_visible()
+
+
+@needs("chromium", "npm")
+def test_a_column_of_the_report_shows_its_messages(audited, look, size, theme):
+    eye = look(size, theme, base=audited)
+    frame = eye.open("/reports/report.html").frame_locator("iframe")
+    expect(frame.get_by_text(LOST_ID)).to_be_hidden()
+
+    frame.locator(".timeline .violated").click()
+
+    expect(frame.get_by_text(LOST_ID)).to_be_visible()
+    assert frame.locator("html").evaluate("page => page.scrollWidth <= page.clientWidth")
+    eye.picture(f"timeline-report-{theme}")
