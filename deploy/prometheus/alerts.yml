@@ -427,20 +427,27 @@ groups:
           summary: "Journal files of {{ $labels.instance }} wait for their upload"
           description: "Clients are served, but the audit does not see these events, and they would be lost with the server's disk."
           runbook: docs/guides/alerts.md#cqsjournaluploadlate
-      # The audit's counts only grow. These four hold while a count differs from that of a day ago, or had no series then.
+      # These five hold while a gauge is above that of an hour ago, or had no series then; [15m] bridges a restart.
+      # Late files can lower a count and so hide its rise. The time of the last loss or violation shows it even then,
+      # and keeps a record that is over a day old from paging again.
       - alert: CqsMessagesLost
         expr: >-
-          max by (account, queue, uid) (cqs_audit_lost) > 0 unless max by (account, queue, uid) (cqs_audit_lost) == max by (account, queue, uid) (last_over_time(cqs_audit_lost[1d] offset 1d))
+          (max by (job, account, queue, uid) (last_over_time(cqs_audit_lost[15m])) > 0
+          unless max by (job, account, queue, uid) (last_over_time(cqs_audit_lost[15m])) <= max by (job, account, queue, uid) (last_over_time(cqs_audit_lost[1d] offset 1h))
+          or on (job) max by (job) (last_over_time(cqs_audit_last_loss_seconds[15m])) > 0
+          unless max by (job) (last_over_time(cqs_audit_last_loss_seconds[15m])) == max by (job) (last_over_time(cqs_audit_last_loss_seconds[1d] offset 1h)))
+          unless on (job) time() - max by (job) (last_over_time(cqs_audit_last_loss_seconds[15m])) > 86400
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.queue }} has lost messages"
+          summary: "{{ or $labels.queue `A queue` }} has lost messages"
           description: "They were acknowledged and are no longer in the store, and nobody deleted them. The audit lists their ids."
           runbook: docs/guides/alerts.md#cqsmessageslost
       - alert: CqsMessagesPerhapsLost
         expr: >-
-          max by (account, queue, uid) (cqs_audit_perhaps_ended) > 0 unless max by (account, queue, uid) (cqs_audit_perhaps_ended) == max by (account, queue, uid) (last_over_time(cqs_audit_perhaps_ended[1d] offset 1d))
+          max by (job, account, queue, uid) (last_over_time(cqs_audit_perhaps_ended[15m])) > 0
+          unless max by (job, account, queue, uid) (last_over_time(cqs_audit_perhaps_ended[15m])) <= max by (job, account, queue, uid) (last_over_time(cqs_audit_perhaps_ended[1d] offset 1h))
         for: 0m
         labels:
           severity: warning
@@ -450,27 +457,48 @@ groups:
           runbook: docs/guides/alerts.md#cqsmessagesperhapslost
       - alert: CqsMessagesResurrected
         expr: >-
-          max by (account, queue, uid) (cqs_audit_resurrected) > 0 unless max by (account, queue, uid) (cqs_audit_resurrected) == max by (account, queue, uid) (last_over_time(cqs_audit_resurrected[1d] offset 1d))
+          max by (job) (max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind="resurrected"}[15m])) > 0
+          unless max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind="resurrected"}[15m])) <= max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind="resurrected"}[1d] offset 1h)))
+          unless on (job) time() - max by (job) (last_over_time(cqs_audit_last_violation_seconds[15m])) > 86400
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.queue }} has delivered deleted messages"
-          description: "They were received again after their deletion had been acknowledged."
+          summary: "A queue has delivered deleted messages"
+          description: "They were received again after their deletion had been acknowledged, and no recorded fault explains it."
           runbook: docs/guides/alerts.md#cqsmessagesresurrected
       - alert: CqsFifoViolated
         expr: >-
-          max by (job) (cqs_audit_fifo_violations) > 0 unless max by (job) (cqs_audit_fifo_violations) == max by (job) (last_over_time(cqs_audit_fifo_violations[1d] offset 1d))
+          max by (job) (max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind=~"fifo.*"}[15m])) > 0
+          unless max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind=~"fifo.*"}[15m])) <= max by (job, kind, cause) (last_over_time(cqs_audit_findings{status="violation", kind=~"fifo.*"}[1d] offset 1h)))
+          unless on (job) time() - max by (job) (last_over_time(cqs_audit_last_violation_seconds[15m])) > 86400
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: "A FIFO queue has broken its order"
-          description: "Messages of one group were delivered out of order, or to two consumers at once."
+          description: "Messages of one group were delivered out of order, or to two consumers at once, and no recorded fault explains it."
           runbook: docs/guides/alerts.md#cqsfifoviolated
+      # Must follow the two rules that it names.
+      - alert: CqsGuaranteeViolated
+        expr: >-
+          max by (job) (last_over_time(cqs_audit_last_violation_seconds[15m])) > 0
+          unless max by (job) (last_over_time(cqs_audit_last_violation_seconds[15m])) == max by (job) (last_over_time(cqs_audit_last_violation_seconds[1d] offset 1h))
+          unless on (job) time() - max by (job) (last_over_time(cqs_audit_last_violation_seconds[15m])) > 86400
+          unless on (job) ALERTS{alertname=~"CqsMessagesResurrected|CqsFifoViolated"}
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The audit has found a broken guarantee"
+          description: "A message was corrupted, delivered too early or otherwise mishandled, and no recorded fault explains it."
+          runbook: docs/guides/alerts.md#cqsguaranteeviolated
+      # A gap may never close, so this ends two hours after their number last rose.
       - alert: CqsAuditGaps
         expr: >-
           max by (job) (cqs_audit_recent_gaps) > 0
+          unless (max by (job) (cqs_audit_recent_gaps) <= min by (job) (min_over_time(cqs_audit_recent_gaps[2h]))
+          and on (job) last_over_time(cqs_audit_recent_gaps[1d] offset 2h))
         for: 5m
         labels:
           severity: warning
@@ -489,13 +517,15 @@ groups:
           summary: "The streaming audit is down"
           description: "Prometheus can't scrape it. A loss would go unnoticed."
           runbook: docs/guides/alerts.md#cqsauditdown
+      # Before its first batch, the audit has only the second gauge.
       - alert: CqsAuditStopped
         expr: >-
-          time() - cqs_audit_read_until_seconds > 1800
+          abs(time() - (max by (job) (last_over_time(cqs_audit_accounted_until_seconds[15m]))
+          or max by (job) (last_over_time(cqs_audit_read_until_seconds[15m])))) > 900
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The audit on {{ $labels.instance }} is more than 45 minutes behind"
-          description: "It has stopped, can't keep up, or gets no journal files. A loss would go unnoticed."
+          summary: "The time until which messages are accounted for is not advancing"
+          description: "The audit has stopped, can't keep up or lacks a server's journal files, or a clock is wrong. A loss would go unnoticed."
           runbook: docs/guides/alerts.md#cqsauditstopped

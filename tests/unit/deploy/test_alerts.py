@@ -36,12 +36,45 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
 
 
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
-LOSSES = {
-    'account="1", queue="grown", uid="1"': "0x9 2x20 3x1450",
-    'account="1", queue="new", uid="2"': "_x10 7x1470",
-    'account="1", queue="sound", uid="3"': "0x1480",
+COUNTS = {
+    'job="grown", queue="a"': "0x9 2x19 3x100",
+    'job="first scrape", queue="a"': "_x10 7x120",
+    'job="restarted", queue="a", instance="old"': "0x4 stale",
+    'job="restarted", queue="a", instance="new"': "_x10 1x4 stale _x9 1x105",
+    'job="lowered", queue="a"': "5x79 4x50",
+    'job="cleared", queue="a"': "0x9 1x19 0x100",
+    'job="sound", queue="a"': "0x130",
 }
-GROWN, APPEARED, _ = LOSSES
+"""Counts of the audit's findings. RISEN has the jobs that alert for them, by minute."""
+RISEN = {
+    5: ["lowered"],
+    10: ["grown", "first scrape", "restarted", "lowered", "cleared"],
+    20: ["grown", "first scrape", "restarted", "lowered", "cleared"],
+    65: ["grown", "first scrape", "restarted"],
+    85: ["grown"],
+    95: [],
+}
+TIMES = {
+    'job="grown"': "0x9 590x19 1790x100",
+    'job="first scrape"': "_x10 1x120",
+    'job="restarted", instance="old"': "0x4 stale",
+    'job="restarted", instance="new"': "_x10 290x4 stale _x9 290x105",
+    'job="lowered"': "999999x130",
+    'job="cleared"': "0x9 590x19 0x100",
+    'job="sound"': "0x130",
+}
+"""When those counts last rose. The clock of "lowered" is far ahead."""
+
+
+def label_series(metric: str, series: dict[str, str], more: str = "") -> dict[str, str]:
+    return {f"{metric}{{{labels}, {more}}}": values for labels, values in series.items()}
+
+
+def build_rise(series: dict[str, str], labels: str = "") -> Case:
+    """A case that fires as RISEN says, with these labels besides the job."""
+    return Case(series, {minute: [f'job="{job}", {labels}' for job in jobs] for minute, jobs in RISEN.items()}, "5m")
+
+
 NEW = 'account="1", topic="new"'
 CASES = {
     "CqsDown": Case(
@@ -325,18 +358,29 @@ CASES = {
         },
         {10: ['instance="a"'], 30: []},
     ),
+    "CqsMessagesLost": build_rise(
+        label_series("cqs_audit_lost", COUNTS) | label_series("cqs_audit_last_loss_seconds", TIMES), 'queue="a"'
+    ),
+    "CqsMessagesPerhapsLost": build_rise(label_series("cqs_audit_perhaps_ended", COUNTS), 'queue="a"'),
     **{
-        name: Case(
-            {f"{metric}{{{labels}}}": values for labels, values in LOSSES.items()},
-            {0: [], 20: [GROWN, APPEARED], 1_440: [GROWN, APPEARED], 1_460: [GROWN], 1_480: []},
-            evaluated_every="20m",
+        name: build_rise(
+            label_series("cqs_audit_findings", COUNTS, f'status="violation", kind="{kind}"')
+            | label_series("cqs_audit_last_violation_seconds", TIMES)
+            | {
+                f'cqs_audit_findings{{job="excused", status="explained", kind="{kind}"}}': "0+1x130",
+                f'cqs_audit_findings{{job="excused", status="undecided", kind="{kind}"}}': "0+1x130",
+                f'{gauge}{{job="excused"}}': "0+1x130",
+            }
         )
-        for name, metric in [
-            ("CqsMessagesLost", "cqs_audit_lost"),
-            ("CqsMessagesPerhapsLost", "cqs_audit_perhaps_ended"),
-            ("CqsMessagesResurrected", "cqs_audit_resurrected"),
+        for name, kind, gauge in [
+            ("CqsMessagesResurrected", "resurrected", "cqs_audit_resurrected"),
+            ("CqsFifoViolated", "fifo order", "cqs_audit_fifo_violations"),
         ]
     },
+    "CqsGuaranteeViolated": build_rise(
+        label_series("cqs_audit_last_violation_seconds", TIMES | {'job="paged already"': "0x9 590x120"})
+        | {'cqs_audit_findings{job="paged already", status="violation", kind="fifo two consumers"}': "_x10 1x120"}
+    ),
     "CqsJournalUploadLate": Case(
         {
             'cqs_journal_upload_lag_seconds{instance="a", worker="1"}': "0+60x10 0x5",
@@ -344,15 +388,6 @@ CASES = {
             'cqs_journal_upload_lag_seconds{instance="brief"}': "0+60x4 0x11",
         },
         {4: [], 7: ['instance="a"'], 12: []},
-    ),
-    "CqsFifoViolated": Case(
-        {
-            'cqs_audit_fifo_violations{job="a", instance="replaced"}': "0x9 1x700",
-            'cqs_audit_fifo_violations{job="a", instance="new"}': "_x710 1x770",
-            'cqs_audit_fifo_violations{job="sound"}': "0x1480",
-        },
-        {0: [], 20: ['job="a"'], 1_440: ['job="a"'], 1_460: []},
-        evaluated_every="20m",
     ),
     "CqsAuditGaps": Case(
         {'cqs_audit_recent_gaps{job="a"}': "0 1x9 0x5", 'cqs_audit_recent_gaps{job="filled"}': "0 1x3 0x11"},
@@ -364,12 +399,43 @@ CASES = {
     ),
     "CqsAuditStopped": Case(
         {
-            'cqs_audit_read_until_seconds{instance="stopped"}': "0x59 3600x10",
-            'cqs_audit_read_until_seconds{instance="running"}': "-1200+60x70",
+            'cqs_audit_accounted_until_seconds{job="stuck"}': "60x19 stale _x4 60x14 2400+60x9",
+            'cqs_audit_read_until_seconds{job="stuck"}': "0+60x50",
+            'cqs_audit_read_until_seconds{job="no file"}': "0x39 2400+60x9",
+            'cqs_audit_accounted_until_seconds{job="ahead"}': "0+60x15 99999x23 2400+60x9",
+            'cqs_audit_accounted_until_seconds{job="starting"}': "_x22 0x12 1500+60x15",
+            'cqs_audit_accounted_until_seconds{job="running"}': "-720+60x50",
         },
-        {44: [], 47: ['instance="stopped"'], 61: []},
+        {30: [], 34: ['job="stuck"', 'job="no file"', 'job="ahead"'], 41: []},
     ),
 }
+LONG_CASES = {
+    "CqsMessagesLost": Case(
+        {
+            'cqs_audit_lost{job="two queues", queue="old"}': "1x300",
+            'cqs_audit_lost{job="two queues", queue="new"}': "0x199 1x100",
+            'cqs_audit_last_loss_seconds{job="two queues"}': "1x199 11990x100",
+            'cqs_audit_lost{job="one cleared, one lost"}': "5x189 4x9 5x100",
+            'cqs_audit_last_loss_seconds{job="one cleared, one lost"}': "1x199 11990x100",
+            'cqs_audit_last_loss_seconds{job="down for hours"}': "0x9 stale _x189 590x100",
+            'cqs_audit_lost{job="old record"}': "_x1500 1x30",
+            'cqs_audit_last_loss_seconds{job="old record"}': "_x1500 1x30",
+        },
+        {
+            180: [],
+            200: ['job="two queues", queue="new"', 'job="one cleared, one lost"', 'job="down for hours"'],
+            280: [],
+            1_520: [],
+        },
+        evaluated_every="20m",
+    ),
+    "CqsAuditGaps": Case(
+        {'cqs_audit_recent_gaps{job="never closed"}': "1x199 2x200"},
+        {40: ['job="never closed"'], 140: [], 240: ['job="never closed"'], 340: []},
+        evaluated_every="20m",
+    ),
+}
+ALL_CASES = [*CASES.items(), *LONG_CASES.items()]
 
 
 def test_every_alert_has_a_case_in_which_it_fires_and_ends() -> None:
@@ -396,9 +462,9 @@ def build_test(name: str, case: Case) -> dict[str, object]:
 
 
 @needs("promtool")
-@pytest.mark.parametrize("interval", sorted({case.evaluated_every for case in CASES.values()}))
+@pytest.mark.parametrize("interval", sorted({case.evaluated_every for _, case in ALL_CASES}))
 def test_alerts_fire_and_end_as_their_cases_say(tmp_path: Path, interval: str) -> None:
-    tests = [build_test(name, case) for name, case in CASES.items() if case.evaluated_every == interval]
+    tests = [build_test(name, case) for name, case in ALL_CASES if case.evaluated_every == interval]
     path, rules = tmp_path / "tests.json", [str(PROMETHEUS / "alerts.yml")]
     path.write_text(json.dumps({"rule_files": rules, "evaluation_interval": interval, "tests": tests}))
 

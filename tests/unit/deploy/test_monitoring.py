@@ -31,22 +31,35 @@ FOREIGN = {
     "process_open_fds",
     "process_max_fds",
 }
-AUDITED = {"cqs_audit_lost", "cqs_audit_perhaps_ended", "cqs_audit_resurrected"}
-"""The streaming audit's gauges with the labels of a queue."""
-FOREIGN |= AUDITED | {"cqs_audit_read_until_seconds", "cqs_audit_recent_gaps", "cqs_audit_fifo_violations"}
-ADDED = {"instance", "job", "le"}
+AUDITED = {
+    "cqs_audit_lost": ("account", "queue", "uid"),
+    "cqs_audit_perhaps_ended": ("account", "queue", "uid"),
+    "cqs_audit_messages": ("state",),
+    "cqs_audit_findings": ("status", "kind", "cause"),
+    "cqs_audit_accounted_until_seconds": (),
+    "cqs_audit_read_until_seconds": (),
+    "cqs_audit_last_loss_seconds": (),
+    "cqs_audit_last_violation_seconds": (),
+    "cqs_audit_explained_duplicates": (),
+    "cqs_audit_violations": (),
+    "cqs_audit_recent_gaps": (),
+}
+"""The streaming audit's gauges, with their labels."""
+FOREIGN |= {*AUDITED, "ALERTS"}
+ADDED = {"instance", "job", "le", "alertname"}
 """Labels that Prometheus itself or histograms add."""
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
     "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless", "time",
+    "abs", "min_over_time",
 }  # fmt: skip
 
 
 def alerts() -> list[tuple[str, str]]:
     """Name and expression of each."""
     text = (PROMETHEUS / "alerts.yml").read_text()
-    return re.findall(r"- alert: (\w+)\n +expr: >-\n +(.+)\n", text)
+    return re.findall(r"- alert: (\w+)\n +expr: >-\n +(.+(?:\n {10}.+)*)\n", text)
 
 
 def panels() -> Iterator[tuple[str, str]]:
@@ -88,8 +101,7 @@ def test_every_metric_exists(where: str, expression: str) -> None:
 def test_every_label_exists(where: str, expression: str) -> None:
     metrics: list[Metric] = [SERIES[name] for name in metrics_of(expression) if name in SERIES]
     known = ADDED | {label for metric in metrics for label in metric.labels}
-    if AUDITED.intersection(metrics_of(expression)):
-        known |= {"account", "queue", "uid"}
+    known |= {label for name in metrics_of(expression) for label in AUDITED.get(name, ())}
 
     assert labels_of(expression) - known == set()
 
