@@ -275,6 +275,8 @@ class _Server:
         own.append(keep_running(self.engine.clock, self.runs.run, self.engine.background.failures))
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
+            record_faults = partial(self.engine.coherence.faults.run, self.backend.poll_failure)
+            own.append(keep_running(self.engine.clock, record_faults))
         return [*build_loops(self.engine), *own]
 
 
@@ -438,6 +440,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         await runs.begin()
         if journal is not None:
             journal.on_beat = WorkloadRecorder(engine, journal).record
+            engine.coherence.faults.attach(journal.node, journal.tell_faults)
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
             await reloader.start()

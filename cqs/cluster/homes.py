@@ -35,6 +35,7 @@ sweep finds them. Deleted messages are not delivered, since fills carry no conte
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -135,6 +136,10 @@ class Homes:
         """FIFO shards whose home moved away and that may have been served here for too long."""
         self.unannounced: dict[Shard, list[int]] = {}
         """Messages sent here that their home has yet to learn of."""
+        self.on_away: Callable[[Shard], None] = lambda _: None
+        """Called when a shard is changed outside its home."""
+        self.on_rival: Callable[[Shard, str, int], None] = lambda *_: None
+        """Called when two data centres turn out to have taken a home: with the one that keeps it, and since when."""
 
     @property
     def count(self) -> int:
@@ -198,6 +203,7 @@ class Homes:
         home = await self.read(shard)
         if home is None or home.datacenter == self.datacenter:
             return
+        self.on_away(shard)
         if shard.is_fifo:
             await self._coordination.mark_dirty(self._new_mark(shard, 0), home.datacenter)
         else:
@@ -285,6 +291,11 @@ class Homes:
         lost, self.lost = self.lost, []
         return [shard for shard in lost if not self.is_known_here(shard)]
 
+    def get_known(self, shard: Shard) -> Home | None:
+        """The home as last read, however long ago."""
+        known = self._known.get(_to_key(shard))
+        return None if known is None else known.home
+
     def is_known_here(self, shard: Shard) -> bool:
         known = self._known.get(_to_key(shard))
         return known is not None and known.home is not None and known.home.datacenter == self.datacenter
@@ -296,6 +307,8 @@ class Homes:
         before = self._known.get(_to_key(shard))
         if before is not None and before.home is not None and (home is None or home.epoch < before.home.epoch):
             home = before.home
+        if before and (old := before.home) and home and old.epoch == home.epoch and old.datacenter != home.datacenter:
+            self.on_rival(shard, home.datacenter, max(old.taken_ms, home.taken_ms))
         was_here = self.is_known_here(shard)
         shard = shard if before is None else _pick_newer(before.shard, shard)
         known = self._known[_to_key(shard)] = KnownHome(shard, home, self._clock.now_ms())

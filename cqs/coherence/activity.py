@@ -56,11 +56,17 @@ class Activity:
         """The period of this node's last durable mark of each queue."""
         self._marked: set[int] = set()
         self._active: set[int] = set()
+        self._were_active: tuple[set[int], set[int]] = set(), set()
+        """Just before the last two reads, the earlier first."""
         self._retry_s = self._complete_s = float("-inf")
 
     def __contains__(self, queue: Queue) -> bool:
         """Whether the queue is active: it may hold messages, as far as this node knows."""
         return queue.storage_id in self._active
+
+    def was_active(self, queue: Queue) -> bool:
+        """Whether the queue was already active two polls ago."""
+        return queue.storage_id in self._were_active[0]
 
     @property
     def is_complete(self) -> bool:
@@ -143,6 +149,7 @@ class Activity:
         exists = self.registry.of_storage
         self._own = {one: period for one, period in self._own.items() if period >= periods.start and exists(one)}
         self._marked = marked.union(self._own)
+        self._were_active = self._were_active[1], self._active
         self._active = set(filter(exists, self._active)) | self._marked
 
     def _to_queues(self, storage_ids: Iterable[int]) -> list[Queue]:

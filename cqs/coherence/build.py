@@ -19,6 +19,7 @@ from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
@@ -86,6 +87,7 @@ class Coherence:
         window_size: int,
     ) -> None:
         self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
+        self.faults = FaultRecorder(clock=clock, cluster=cluster, activity=self.activity, is_leases_on=is_leases_on)
         self.dirty = DirtySet()
         self.fallback_leases = FallbackLeases()
         self.registry_sync = RegistrySync(
@@ -100,7 +102,7 @@ class Coherence:
         )
         self.entries = Entries(clock=clock, store=store, registry=registry)
         self.windows = Windows(clock=clock, cache=cache, cluster=cluster, size=window_size)
-        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries, windows=self.windows)
+        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries, windows=self.windows, faults=self.faults)
         self.idle = IdleQueues(
             clock=clock, cache=cache, registry=registry, activity=self.activity, epochs=self.epochs, dirty=self.dirty
         )
@@ -113,6 +115,7 @@ class Coherence:
             fallback_leases=self.fallback_leases,
         )
         self.clock_guard = ClockGuard(clock, store, None if cluster.election is None else SystemClock())
+        self.clock_guard.on_step = self.faults.note_clock_step
         self.expiry = Expiry(
             clock=clock,
             store=store,
@@ -131,6 +134,7 @@ class Coherence:
         )
         self.damaged = DamagedMessages(clock=clock, store=store, registry=registry, expiry=self.expiry, idle=self.idle)
         loader = Loader(
+            faults=self.faults,
             store=store,
             cache=cache,
             scans=scans,
@@ -152,6 +156,7 @@ class Coherence:
             loader=loader,
         )
         self.filler: Filler = Filler(
+            faults=self.faults,
             clock=clock,
             store=store,
             cache=cache,
@@ -179,6 +184,7 @@ class Coherence:
             fallback_leases=self.fallback_leases,
         )
         self.fallback = Fallback(
+            faults=self.faults,
             clock=clock,
             rng=rng,
             store=store,
@@ -344,6 +350,7 @@ class Coherence:
             originals=self.originals,
         )
         self.lease_path = LeasePath(
+            faults=self.faults,
             clock=clock,
             store=store,
             cache=cache,

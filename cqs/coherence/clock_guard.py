@@ -11,6 +11,7 @@ A pair goes by the database's clock. Its lead over the machine's is doubted too,
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 
 import structlog
@@ -36,10 +37,15 @@ class ClockGuard:
         """How far the clock has gone back; for whoever corrects that to reset."""
         self.is_jump_undone = False
         """It last went back by no more than the jumps that were doubted."""
+        self.last_run_ms = 0
+        """The time that the run before this one stored last; 0 = none."""
+        self.on_step: Callable[[int], None] = lambda _: None
+        """Called with each step (ms) of the clock. A long stop between two runs is none."""
 
     async def start(self) -> None:
         """Raises StoreUnavailable."""
         last_ms, self._ahead_ms, self._jumped_ms = await self._store.read_clock()
+        self.last_run_ms = last_ms
         self._offset_ms, now_ms = self._measure_offset_ms(), self._clock.now_ms()
         self.read()  # An earlier doubt that has run out is not renewed by this gap.
         self._record_step(now_ms - (last_ms or now_ms), GAP_MS)
@@ -84,6 +90,9 @@ class ClockGuard:
 
     def _record_step(self, step_ms: int, tolerance_ms: int) -> None:
         now_ms, ahead_ms = self._clock.now_ms(), self._ahead_ms + step_ms
+        is_running = tolerance_ms == JUMP_MS
+        if step_ms < -JUMP_MS or (is_running and step_ms > JUMP_MS):
+            self.on_step(step_ms)
         if step_ms > tolerance_ms:
             self._ahead_ms, self._jumped_ms = ahead_ms, now_ms
             hint = "check the clock, unless the server was really stopped or asleep for that long"

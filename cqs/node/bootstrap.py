@@ -41,7 +41,9 @@ async def start(engine: Engine) -> None:
         engine.registry.put(queue)
     if engine.cluster.is_standalone:
         await engine.coherence.clock_guard.start()
-        await engine.coherence.filler.refill_all(is_waiting=engine.cluster.election is None)
+        await engine.coherence.filler.refill_all(
+            is_waiting=engine.cluster.election is None, last_run_ms=engine.coherence.clock_guard.last_run_ms
+        )
         with suppress(StoreUnavailable, OutcomeUnknown):  # A full disk keeps no server from starting.
             await engine.coherence.deadlines.check()
     else:

@@ -136,6 +136,10 @@ class Backend(ABC):
     def check_health(self) -> Health:
         return Health()
 
+    def poll_failure(self) -> bool:
+        """Whether writes fail, or have failed since the last call. For one caller."""
+        return self.check_health().is_fatal
+
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
         """Also adds the observer to the store's group commit, if it has one."""
         return Gauges()

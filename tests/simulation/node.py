@@ -26,7 +26,7 @@ from cqs.store.coordination import Node
 from cqs.store.scans import StoreScans
 from tests.simulation.api import Api
 from tests.simulation.cache import LinkConnector
-from tests.simulation.history import PopListener
+from tests.simulation.journal import JournalListener
 from tests.simulation.loop import Process
 from tests.simulation.store import SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
 
@@ -67,6 +67,7 @@ class SimulatedNode:
     def kill(self) -> None:
         if self.process is not None:
             self._world.network.touch(self.name)
+            self._world.journals.crashes.append(self.clock.now_ms())
             self.process.suspend()
             self.process = self.engine = None
             for answer in self._requests.values():
@@ -109,9 +110,10 @@ class SimulatedNode:
             stack.push_async_callback(store.close)
             engine = await self._build_engine(store, link, stack)
             self._watch_expiry(engine)
+            engine.coherence.faults.attach(self.name, world.journals.faults.extend)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
-                loops = [group.create_task(loop) for loop in build_loops(engine)]
+                loops = [group.create_task(loop) for loop in (*build_loops(engine), engine.coherence.faults.run())]
                 await self._accept(engine)
                 for loop in loops:
                     loop.cancel()
@@ -176,7 +178,7 @@ class SimulatedNode:
             registry=registry,
             waiters=waiters,
             receipts=Receipts(await store.secret()),
-            listener=PopListener(world.history),
+            listener=JournalListener(world.history, world.journals),
             cluster=cluster,
             scans=StoreScans(deep_scan=store.scan, filter_confirmed=store.filter_confirmed),
             tuning=Tuning(is_purge_wait_on=False, scaling=SCALING, window_size=world.plan.window),

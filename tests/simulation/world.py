@@ -25,6 +25,7 @@ from tests.simulation.cache import CacheHost
 from tests.simulation.checks import Violation, find_violations
 from tests.simulation.clients import ACCOUNT, Clients
 from tests.simulation.history import History
+from tests.simulation.journal import Journals
 from tests.simulation.keyspace import Keyspace
 from tests.simulation.loop import Process, VirtualClock, VirtualLoop
 from tests.simulation.network import Network, finish
@@ -54,6 +55,7 @@ class World:
         self.loop = loop = VirtualLoop(rng)
         self.trace = Trace(lambda: loop.ms)
         self.history = history = History(plan.skew_ms, plan.datacenters > 1)
+        self.journals = Journals()
         self.network = Network(rng, self.trace, plan.store_ms, plan.cache_ms)
         self.network.touch = lambda name: history.record_touch(name, loop.ms)
         history.retention_ms, history.is_expiry_tagged = plan.retention_ms or inf, plan.is_expiry_tagged
@@ -149,7 +151,16 @@ class World:
         self.history.record_choices(self.trace.steps)
         self.history.record_deleters(self.trace.steps)
         self.history.record_rival_homes(self.trace.steps)
-        return find_violations(self.history)
+        return find_violations(self.history) or self._check_journals()
+
+    def _check_journals(self) -> list[Violation]:
+        for node in self.list_serving(self.hosts):
+            node.engine.coherence.faults.flush()
+        rule = "came early without a recorded fault"
+        return [
+            Violation(self.loop.ms, rule, (self.trace.names[address].strip("<>"),), str(delivery))
+            for address, delivery in self.journals.find_unexplained(self.plan.skew_ms)
+        ]
 
     async def _drain(self, producers: list[asyncio.Future]) -> list[Violation]:
         for _ in range(CALM_S_MAX):

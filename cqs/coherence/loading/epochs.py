@@ -28,6 +28,7 @@ import msgspec
 from cqs.cache.interface import TOMBSTONE_MS, Entry, QueueCache, Residency
 from cqs.clock import Clock
 from cqs.coherence.entries import Entries
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.windows import Windows
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
@@ -56,6 +57,7 @@ class Epochs:
     cache: QueueCache
     entries: Entries
     windows: Windows
+    faults: FaultRecorder
 
     def __post_init__(self) -> None:
         self._by_shard: dict[Shard, int] = {}
@@ -101,6 +103,8 @@ class Epochs:
                 if is_put:
                     return Residency.ABSENT
                 continue  # If its home is elsewhere, the put announces the messages there.
+            if state.residency is Residency.READY:
+                self.faults.note_cached(shard)
             observed = self.record(shard, state.epoch)
             entries = await self.entries.load(queue, [one.address for one in entries])
             if not entries:

@@ -34,6 +34,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.idle import IdleQueues, create_empty_shard
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.loader import Load, Loader
@@ -79,6 +80,7 @@ class Filler:
     loader: Loader
     top_ups: TopUps
     idle: IdleQueues
+    faults: FaultRecorder
     _rates_due_s: float = 0.0
     """Until then, a tenant's rate may have been used up on the previous server."""
 
@@ -162,15 +164,17 @@ class Filler:
             if shard_of(shard) not in self.idle:
                 with contextlib.suppress(CacheUnavailable):
                     await create_empty_shard(self.cache, self.epochs, shard)
+                    self.faults.note_cached(shard_of(shard))
 
-    async def refill_all(self, *, is_waiting: bool = True) -> None:
+    async def refill_all(self, *, is_waiting: bool = True, last_run_ms: int = 0) -> None:
         """For the start of a standalone node: drops every shard, and fills those of queues that hold messages; the
         others are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all
-        are filled in the background. Raises StoreUnavailable, OutcomeUnknown."""
+        are filled in the background. `last_run_ms`: as in `ClockGuard`. Raises StoreUnavailable, OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
         found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
         self.idle.begin(nonempty)
+        self.faults.note_restart(nonempty, last_run_ms)
         if not is_waiting:
             self._rates_due_s = self.clock.monotonic_s() + WINDOW_MS / 1_000
         for queue in nonempty:
@@ -249,6 +253,7 @@ class Filler:
         if load.queue.pool is not None:
             await self._prepare_limits(load, load.queue.pool)
         if await self.loader.run(load):
+            self.faults.note_cached(shard_of(load.queue))
             self.metrics.fill_duration.observe(perf_counter_ns() - started_ns)
             if load.rest is not None:
                 self.top_ups.start(load.queue)

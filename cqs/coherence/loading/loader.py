@@ -20,6 +20,7 @@ from cqs.cache.overflow import TOP_UP_LEASE_MS, Deferred, Notes, Overflow
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
 from cqs.coherence.expiry import Expiry
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.loading.windows import UNLIMITED, Windows, is_blocked
 from cqs.coherence.registry import Registry
@@ -97,6 +98,7 @@ class Loader:
     activity: Activity
     expiry: Expiry
     windows: Windows
+    faults: FaultRecorder
 
     async def run(self, load: Load) -> bool:
         """Loads up to the last page. False: the load has lost its shard. Raises CacheUnavailable, StoreUnavailable,
@@ -164,12 +166,15 @@ class Loader:
         """Leaves out FIFO messages in doubt that do not count as sent, and has expired ones deleted."""
         queue = load.queue
         oldest_ms = load.now_ms - queue.settings.retention_ms
+        began_ms, is_lost = self.faults.clock.now_ms(), self.faults.has_seen(queue)
         async for page in self.store.scan(queue, load.overflow.start if load.overflow else 0):
             self.activity.add(queue)
             found = page
             if load.is_top_up:
                 cached = await self.cache.lookup(shard_of(queue), [one.address for one in page])
                 found = [one for one, entry in zip(page, cached, strict=True) if entry is None]
+            elif page:
+                self.faults.note_uncached(queue, began_ms, page[0].sent_ms, is_lost)
             if queue.settings.is_fifo:
                 confirmed = await self.scans.filter_confirmed(queue, [one.address for one in found])
                 found = [one for one in found if one.address in confirmed]

@@ -10,12 +10,14 @@ from cqs.clock import Clock
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_changed_lease, to_previous_lease
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.epochs import UNKNOWN, Epochs
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.registry_sync import RegistrySync
-from cqs.errors import CacheUnavailable, OutcomeUnknown
+from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.faults import STORE_OUTAGE
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of
@@ -45,6 +47,7 @@ class LeasePath:
     fallback_leases: FallbackLeases
     deadlines: Deadlines
     updates: CacheUpdates
+    faults: FaultRecorder
 
     async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a
@@ -82,7 +85,12 @@ class LeasePath:
         if outcome is not Outcome.GONE:
             self.fallback_leases.discard(shard, [ticket.address])
             return outcome
-        outcome = await self.fallback.hide(queue, ticket, until_ms)
+        began_ms = self.clock.now_ms()
+        try:
+            outcome = await self.fallback.hide(queue, ticket, until_ms)
+        except (StoreUnavailable, OutcomeUnknown):  # The change may have taken effect, and no event says so.
+            self.faults.note(STORE_OUTAGE, "", min(began_ms, until_ms), shard)
+            raise
         if outcome is Outcome.GONE:
             current = await self.registry_sync.reread(queue)
             if current.storage_id != queue.storage_id:

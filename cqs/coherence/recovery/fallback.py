@@ -58,6 +58,7 @@ from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency,
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.entries import to_leases, to_released_lease
+from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import Hints
@@ -95,6 +96,7 @@ class Fallback:
     marks: DirtyMarks
     leases: FallbackLeases
     row_heads: RowHeads
+    faults: FaultRecorder
     is_hint_on: bool
     """Whether the tag `cqs:consistency-hint` is honoured."""
 
@@ -114,6 +116,7 @@ class Fallback:
             return []
         shard = shard_of(queue)
         epoch = self.epochs.observe(shard)
+        began_ms, is_lost = self.clock.now_ms(), shard in self.marks or self.faults.has_seen(queue)
         hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
         with self.hints.taking(shard, count_max):
             others = sum(node.is_open for node in self.cluster.membership.others)
@@ -141,6 +144,9 @@ class Fallback:
                 if visibility_ms:
                     self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
                 raise
+            finally:
+                if leased:
+                    self.faults.note_uncached(queue, began_ms, leased[0].sent_ms, is_lost)
             if len(kept) < chosen:
                 self.hints.record_collision(shard, others, self.clock.now_ms())
         return kept

@@ -30,7 +30,15 @@ from msgspec.structs import replace
 from cqs import ids
 from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.registry_sync import SYNC_MS
-from cqs.errors import CqsError, InvalidAttributeValue, InvalidParameterValue, ServiceUnavailable, UnsupportedOperation
+from cqs.errors import (
+    CqsError,
+    InvalidAttributeValue,
+    InvalidParameterValue,
+    ServiceUnavailable,
+    StoreUnavailable,
+    UnsupportedOperation,
+)
+from cqs.faults import PARTITION
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.service import queue_rules, queue_update
@@ -62,7 +70,14 @@ async def run(engine: Engine) -> None:
 
 async def step(engine: Engine, store: GlobalStore) -> None:
     """One round. Raises StoreUnavailable while a data centre is unreachable."""
-    names = [_Name(engine, store, changes) for changes in (await _read_log(store)).values()]
+    began_ms = engine.clock.now_ms()
+    try:
+        log = await _read_log(store)
+    except StoreUnavailable:
+        if not engine.cluster.membership.store_problem:
+            engine.coherence.faults.note(PARTITION, "", began_ms)
+        raise
+    names = [_Name(engine, store, changes) for changes in log.values()]
     names = await _run_each([one for one in names if not one.is_changing], _Name.merge)
     if names:
         await engine.clock.sleep(SYNC_MS / 1_000)

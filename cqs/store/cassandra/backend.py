@@ -99,6 +99,9 @@ class CassandraBackend(Backend):
         hosts = self.report().hosts
         return Health(refusals=[f"Cassandra at {host.address}: {host.refusal}" for host in hosts if host.refusal])
 
+    def poll_failure(self) -> bool:
+        return self.store.take_lease_failures() > 0
+
     def open_backups(self) -> Backups:
         raise CqsError(
             "Cassandra is backed up by `nodetool snapshot` on each of its nodes: see Back up and Restore in "

@@ -229,6 +229,11 @@ class CassandraStore:
         if self._is_open:
             self._soon.add(queue.storage_id, self._leases.stamped(leases))
 
+    def take_lease_failures(self) -> int:
+        """How many leases of `lease_soon` could not be written since the last call."""
+        count, self._soon.failures = self._soon.failures, 0
+        return count
+
     async def _write_leases(self, storage_id: int, leases: Sequence[Lease]) -> None:
         left_over = self.keeper.hold(storage_id, leases)
         await self._leases.write(storage_id, leases)

@@ -90,6 +90,9 @@ class PostgresBackend(Backend):
         failing = self.store.writer.failing
         return Health(f"The last send failed. {failing}" if failing else self.store.trouble or self.election.trouble)
 
+    def poll_failure(self) -> bool:
+        return not self.election.is_store_reached
+
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
         self.store.commits.observers.append(observe_commit)
         return Gauges(
