@@ -132,15 +132,16 @@ def _print(what: str, row: Mapping[str, float], first: Mapping[str, float]) -> N
     sys.stdout.flush()
 
 
-def write_journal(folder: Path, messages: int, rng: random.Random) -> None:
-    """Writes a complete, closed journal of sends, receives and deletes of that many messages."""
+def write_journal(folder: Path, messages: int, rng: random.Random, repeat_every: int = 0) -> None:
+    """Writes a complete, closed journal of sends, receives and deletes of that many messages. One in `repeat_every`
+    is received twice."""
     order = list(range(messages))
     for place in range(0, messages - 10, 100):
         other = place + rng.randrange(1, 9)
         order[place], order[other] = order[other], order[place]
     late = set(order[5_000::10_000])
     order = [one for one in order if one not in late] + sorted(late)
-    lines = _lines(order)
+    lines = _lines(order, repeat_every)
     file, number = 0, 0
     while True:
         file += 1
@@ -175,7 +176,7 @@ def _file(lines: Iterator[_Line], file: int, before: int) -> tuple[bytes, int, b
     return b"\n".join(texts) + b"\n", number, is_full
 
 
-def _lines(order: Sequence[int]) -> Iterator[_Line]:
+def _lines(order: Sequence[int], repeat_every: int) -> Iterator[_Line]:
     """Yields alternately some sends, then as many receives and deletes in the given order."""
     for first in range(0, len(order), EVENTS_A_LINE):
         places = range(first, min(first + EVENTS_A_LINE, len(order)))
@@ -191,9 +192,15 @@ def _lines(order: Sequence[int]) -> Iterator[_Line]:
                 "receive_number": [place + 1 for place in places],
                 "receive_count": [1],
                 "received_ms": received_ms,
-                "hidden_until_ms": [at + 30_000 for at in received_ms],
+                "hidden_until_ms": [at + 1 for at in received_ms],
             },
         )
+        if again := list(range(0, len(places), repeat_every)) if repeat_every else []:
+            times = {
+                name: [received_ms[one] + 5 for one in again] for name in ("at_ms", "received_ms", "hidden_until_ms")
+            }
+            numbers = [len(order) + 1 + (first + one) // repeat_every for one in again]
+            yield "received", {**times, **_content([received[one] for one in again]), "receive_number": numbers}
         yield "deleted", {"at_ms": [at + 160 for at in at_ms], "address": [*map(_address, received)]}
 
 
@@ -202,7 +209,7 @@ def _content(ones: Sequence[int]) -> dict[str, list[Any]]:
 
 
 def _address(one: int) -> str:
-    text = f"{one:012x}"
+    text = f"{(_START_MS + one // 10) << 6 | one % 10:012x}"
     return f"{text[:8]}-{text[8:]}-8000-8000-000000000001"
 
 

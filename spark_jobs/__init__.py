@@ -10,7 +10,7 @@
     workload            what load to generate         report/     the HTML report
     cli, bundle         `cqs audit`                   common/     Spark set-up, arguments, errors
 
-Both audits gather the events of each message in one row (`checks/messages.py`), and derive all else from it. They run
+Both audits compact the journal into a table of events, and judge it with one job (`checks/judging.py`). They run
 on one machine or, with `spark-submit`, on a cluster.
 """
 

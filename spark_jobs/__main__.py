@@ -12,7 +12,7 @@ from functools import partial
 from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.archive_audit import audit_archives
-from spark_jobs.audit import Audit, Rules, audit
+from spark_jobs.audit import Audit, Rules
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
 from spark_jobs.common.arguments import (
     check_journal_dirs,
@@ -47,6 +47,7 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs")
         return report_failure(describe_failure(error, options.memory))
     for reason in found.verdict.reasons:
         sys.stderr.write(f"audit: {reason}\n")
+    sys.stderr.write(f"audit: {found.statement.text}\n" if found.statement else "")
     sys.stdout.write(format_verdict_line(found.totals, found.verdict, page) + "\n")
     return EXIT_CODES[found.verdict.state]
 
@@ -77,15 +78,11 @@ def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
     """Runs the audit that the options describe. With servers still running, what is stored is read before the journals.
     Raises JobError."""
     folders, output = options.folders, options.output
-    if any(map(is_archive, folders)):
-        try:
-            rules, stored = _read_evidence(spark, options, f"{output}/{INCOMING}/store")
-            found = audit_archives(spark, folders, output, rules, stored)
-        finally:
-            remove(f"{output}/{INCOMING}")
-    else:
-        rules, stored = _read_evidence(spark, options, f"{output}/stage/store")
-        found = audit(spark, folders, output, rules, stored)
+    rules, stored = _read_evidence(spark, options, f"{output}/{INCOMING}/store")
+    try:
+        found = audit_archives(spark, folders, output, rules, stored)
+    finally:
+        remove(f"{output}/{INCOMING}")
     if rules.window is not None:
         check_clock_not_ahead(found.until_ms, options.clock_skew_ms)
     return found

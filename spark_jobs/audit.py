@@ -1,7 +1,7 @@
 """Audits a journal: computes all figures, per queue, tenant and run, and the verdict.
 
-    journal ─┬─► one row per message ─┬─► findings   one row for each thing that is wrong
-    store ───┘                        └─► tables     one row per queue, tenant, run and span
+    journal ─► events ─┬─► messages, findings ─┬─► verdicts   one row per queue and window
+    store ─────────────┘                       └─► figures    one row per queue, tenant, run and span
 
 Figures and findings are written to the output directory as Parquet. Nothing about single messages is collected to the
 driver, except for the few that a report shows. `python -m spark_jobs FOLDER` is the command.
@@ -13,33 +13,43 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+import msgspec
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
-from spark_jobs.checks import deliveries, publishes
+from cqs.faults import merge_faults
+from cqs.statement import Statement
+from spark_jobs.checks import accounts, deliveries, publishes
+from spark_jobs.checks.accounts import Period
+from spark_jobs.checks.evidence import ALWAYS_STORED_MS, MISSING_NODE, Doubt, Evidence, list_doubts
 from spark_jobs.checks.fairness import count_turns
-from spark_jobs.checks.fifo import build_timeline, check_timeline
 from spark_jobs.checks.figures import GROUPS, HOUR_MS, LABELS, with_span
-from spark_jobs.checks.findings import COLUMNS, Kind, Rule, Totals, apply_rules, kind_in
-from spark_jobs.checks.loss import ALWAYS_STORED_MS, NOT_RECORDED, Evidence, list_loss_rules, with_absence
-from spark_jobs.checks.messages import CALL_COUNTS, LIVES, build_messages, summarize_queues
+from spark_jobs.checks.findings import Kind, Tally, Totals, kind_in
+from spark_jobs.checks.history import LIVES
+from spark_jobs.checks.judging import Judged, judge_steps
+from spark_jobs.checks.loss import NOT_RECORDED
 from spark_jobs.checks.missing_nodes import count_signs
 from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
 from spark_jobs.checks.publishes import Publishes
+from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled
+from spark_jobs.checks.statement import Ledger, build_statement
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
-from spark_jobs.checks.verdict import Verdict, decide_verdict
-from spark_jobs.checks.window import Window, filter_findings, format_utc, is_within
+from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended
+from spark_jobs.checks.window import Window, format_utc, is_within
 from spark_jobs.common import files
-from spark_jobs.common.staging import materialize, union_all, write_parquet
-from spark_jobs.journal.integrity import Integrity
+from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_all, write_parquet
+from spark_jobs.journal.archive import is_archive
+from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, Coverage, Delays, advance
+from spark_jobs.journal.integrity import NEVER_MS, Integrity
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
+from spark_jobs.stores.live import now_ms
 
 OUTPUT_TABLES = (
     *(*GROUPS, *POOL_TABLES, *publishes.TABLES),
-    *("spans", "latencies", "redeliveries", "lives", "findings", "bad_lines"),
+    *("spans", "latencies", "redeliveries", "lives", "findings", "bad_lines", "events", "messages", "verdicts"),
 )
 _SPANS_MAX = 300
 
@@ -59,7 +69,7 @@ class Rules:
     bucket_ms: int = HOUR_MS
     """Latencies are reported for spans of this length; 0 = as fits the period."""
     window: Window | None = None
-    """The period that is judged; None: everything, of servers that have stopped."""
+    """The period that is judged; None: everything."""
     queue_prefix: str = ""
     """If given, only the queues whose names begin with it are judged, and no topics."""
     is_excerpt: bool = False
@@ -86,10 +96,13 @@ class Audit:
     """How many files were not read, since they lie too far from the window."""
     publishes: Publishes | None = None
     """None: the journal has none."""
+    statement: Statement | None = None
+    tallies: Sequence[Tally] = ()
+    """Only the journal's view has these two."""
 
     def as_dict(self) -> dict[str, Any]:
         """For JSON."""
-        return asdict(self)
+        return asdict(self) | {name: msgspec.to_builtins(getattr(self, name)) for name in ("statement", "tallies")}
 
 
 def audit(
@@ -99,7 +112,7 @@ def audit(
     NoJournal, UnknownVersion."""
     try:
         reach = rules.window.reach if rules.window else None
-        journal = read_journal(spark, folders, f"{output}/stage", reach)
+        journal = read_journal(spark, folders, f"{output}/stage", reach, f"{output}/events")
         if rules.window and rules.gone_before_ms:
             journal = _omit_gone_messages(journal, rules.gone_before_ms, rules.window)
         if rules.queue_prefix:
@@ -107,7 +120,8 @@ def audit(
             journal = replace(journal, events=events, publishes=None)
             stored = stored and stored.join(events.select("uid").distinct(), "uid", "left_semi")
         bucket_ms = rules.bucket_ms or choose_span(journal.began_ms, journal.ended_ms, rules.window)
-        return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
+        live = _cover_running_servers(journal, folders, rules) if stored is None else None
+        return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored, live)
     finally:
         files.remove(f"{output}/stage")
 
@@ -116,7 +130,10 @@ def _omit_gone_messages(journal: Journal, before_ms: int, window: Window) -> Jou
     """Without their events before the window: one node's first file may have the send of a message whose delete is in
     an unread file of another. A move stays, since it begins a younger message."""
     is_gone = f"address != '' AND {sent_at_ms()} < {before_ms} AND at_ms < {window.since_ms}"
-    return replace(journal, events=journal.events.where(f"({is_gone}) IS NOT TRUE OR {event_in(EventName.MOVED)}"))
+    is_kept = f"({is_gone}) IS NOT TRUE OR {event_in(EventName.MOVED)}"
+    return replace(
+        journal, events=journal.events.where(is_kept), publishes=journal.publishes and journal.publishes.where(is_kept)
+    )
 
 
 def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
@@ -126,90 +143,173 @@ def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
     return next((span_ms for span_ms in (1_000, 60_000) if ended_ms - began_ms <= _SPANS_MAX * span_ms), HOUR_MS)
 
 
-def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
-    window, has_store = rules.window, stored is not None
+def _cover_running_servers(journal: Journal, folders: Sequence[str], rules: Rules) -> Coverage | None:
+    """Returns what a stream would make of these files, if no window is named and their servers seem to be running."""
+    delays = Delays(ARCHIVE_DELAY_MS if any(map(is_archive, folders)) else DELAY_MS, rules.skew_ms)
+    live = advance(Coverage(), journal.summaries, delays, now_ms(), lambda _: [])
+    is_live = live.is_running and now_ms() < live.latest_ms + DELAY_MS
+    return live if is_live and not (rules.window or rules.is_drained) else None
+
+
+def _gather_evidence(journal: Journal, rules: Rules, *, has_store: bool) -> Evidence:
+    window = rules.window
     seen = window.classify_gaps(journal.integrity) if window else journal.integrity  # An open file is no kill.
-    evidence = Evidence(
-        journal.began_ms, [*seen.before, *seen.gaps, *seen.after], rules.skew_ms, has_store, rules.is_drained
+    return Evidence(
+        began_ms=journal.began_ms,
+        dropped_ms=journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms,
+        recorded_ms=window.until_ms if window else NEVER_MS,
+        read_ms=window.needed_ms + 1 if window else journal.ended_ms,
+        skew_ms=rules.skew_ms,
+        has_store=has_store,
+        is_drained=rules.is_drained,
+        is_live=window is not None and not rules.is_drained,
+        window=window,
+        doubts=list_doubts([*seen.before, *seen.gaps, *seen.after], journal.summaries),
+        faults=merge_faults(fault for file in journal.summaries for fault in file.faults),
     )
-    queues, messages = _follow(journal, rules, stored, output)
-    [(has_fifo, has_pools, behind_ms)] = queues.selectExpr("max(has_fifo)", "max(has_pool)", "max(behind_ms)").collect()
-    again = deliveries.select_redeliveries(messages, rules.skew_ms)
-    found = write_parquet(_find(journal, messages, again, rules, evidence, has_fifo), f"{output}/findings")
-    sent = messages.where(is_within(window, f"coalesce(sent_ms, {sent_at_ms()})"))
+
+
+def _judge(
+    journal: Journal, rules: Rules, evidence: Evidence, stored: DataFrame | None, stage: str
+) -> tuple[Judged, dict[str, int] | None]:
+    """Returns the messages, and the signs of a missing node if they were looked for."""
+    events = union_all(journal.events, journal.publishes) if journal.publishes else journal.events
+    steps, signs = select_steps(events).selectExpr("*", "true AS is_new"), dict[str, int]()
+    if stored is not None:
+        steps = union_all(steps, stored.selectExpr("address", "uid", "md5", f"'{STORED}' AS event"))
+
+    def infer_nodes(judged: Judged) -> list[Doubt]:
+        found = judged.select_findings().where(f"NOT {kind_in(Kind.DUPLICATE)}")
+        if rules.has_all_nodes or journal.integrity.knows_servers or found.isEmpty():
+            return []
+        signs.update(
+            count_signs(_select_sent(judged.messages, rules.window), judged.queues, journal.events, rules.window)
+        )
+        return [Doubt("node", MISSING_NODE, 0, NEVER_MS)] * any(signs.values())
+
+    return judge_steps(steps, evidence, stage, infer_nodes), signs or None
+
+
+def _select_sent(messages: DataFrame, window: Window | None, other: str = "false") -> DataFrame:
+    return messages.where(f"{is_within(window, f'coalesce(sent_ms, {sent_at_ms()})')} OR {other}")
+
+
+def _audit_journal(
+    journal: Journal, output: str, rules: Rules, stored: DataFrame | None, live: Coverage | None
+) -> Audit:
+    window, has_store = rules.window, stored is not None
+    evidence = (
+        live.to_evidence(Delays(0, rules.skew_ms)) if live else _gather_evidence(journal, rules, has_store=has_store)
+    )
+    judged, signs = _judge(journal, rules, evidence, stored, f"{output}/stage")
+    messages, sent, found = judged.messages, _select_sent(judged.messages, window), judged.select_findings()
+    if "has_senders" in judged.features:
+        found = union_all(found, deliveries.find_resends(messages).where(is_within(window)))
+    found = write_parquet(accounts.select_findings(found), f"{output}/findings").drop("time", "window_start")
+    windows = materialize(accounts.count_windows(sent, found), f"{output}/stage/windows")
+    has_pools = "has_pool" in judged.features
     tables = Tables(
         sent,
-        again.where(is_within(window, "received_ms")),
+        messages.selectExpr(*LABELS, "inline(redeliveries)").where(is_within(window, "received_ms")),
         found,
         [
-            _count_orders(sent, rules.bucket_ms),
-            queues.select(*QUEUE, *CALL_COUNTS),
-            *[count_turns(sent)] * bool(has_pools),
+            _count_orders(sent, judged, rules.bucket_ms),
+            judged.queues.select(*QUEUE, *CALL_COUNTS),
+            *([count_turns(sent)] if has_pools else []),
         ],
         lost_kinds=[Kind.LOST, *[Kind.NOT_RECEIVED] * rules.is_drained],
         span_ms=rules.bucket_ms,
         output=output,
     )
-    totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules))
+    of_ledger = {
+        "windows": accounts.add_windows(windows, by=["window_ms"]),
+        "tallies": accounts.count_causes(found),
+        "examples": accounts.choose_examples(sent, found),
+    }
+    totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules), **of_ledger)
+    ledger = Ledger().add({name: rows.pop(name) for name in of_ledger}, _find_latest_ms(journal, window, live))
     doubts = rows.pop("of_messages")[0] | rows.pop("of_findings")[0]
-    skew_ms = max(behind_ms or 0, doubts["stepped_ms"] or 0)
     totals = replace(
-        totals,
-        lost_older=doubts["lost_older"],
-        too_old=doubts["too_old"],
-        skew_ms=skew_ms if skew_ms > rules.skew_ms else 0,
-        signs=count_signs(sent, queues, journal.events, window) if totals.found and not rules.has_all_nodes else None,
+        totals, lost_older=doubts["lost_older"], too_old=doubts["too_old"], skew_ms=judged.skew_ms, signs=signs
     )
-    store = count_reconciled(totals, doubts["stored"]) if has_store else None
-    judged = _conclude(journal, totals, rules, store, _count_publishes(journal, found, window, output))
-    is_loss_known = judged.verdict.lost is not None and (has_store or rules.is_drained or totals.of(Kind.LOST) > 0)
-    tables.write_times()
-    write_parquet(journal.bad, f"{output}/bad_lines")
-    return replace(judged, tables=tables.write_groups(is_loss_known=is_loss_known, has_pools=has_pools) | rows)
+    result, period = _conclude(
+        journal, rules, judged.evidence, live, totals, ledger, _count_publishes(journal, found, window, output)
+    )
 
-
-def _follow(journal: Journal, rules: Rules, stored: DataFrame | None, output: str) -> tuple[DataFrame, DataFrame]:
-    """One row per queue, and one per message. What servers recorded of their store counts only if nothing better is
-    known: that it is drained, or its contents."""
-    window, steps = rules.window, select_steps(journal.events)
-    until_ms = 0 if stored is not None or rules.is_drained else window.until_ms if window else None
-    queues = materialize(summarize_queues(steps, is_within(window), until_ms), f"{output}/stage/queues")
-    if stored is not None:
-        steps = union_all(steps, stored.selectExpr("address", "uid", "md5", f"'{STORED}' AS event"))
-    dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
-    messages = materialize(build_messages(steps, queues, rules.skew_ms, dropped_ms, window), f"{output}/stage/messages")
+    write_parquet(accounts.select_verdicts(windows, period), f"{output}/verdicts")
     write_parquet(messages.where("is_heard").select(LIVES), f"{output}/lives")
-    return queues, messages
+    write_parquet(journal.bad, f"{output}/bad_lines")
+    tables.write_times()
+    is_loss_known = result.verdict.lost is not None and (has_store or rules.is_drained or totals.of(Kind.LOST) > 0)
+    rows = tables.write_groups(is_loss_known=is_loss_known, has_pools=has_pools) | rows
+    if window or is_small(messages):
+        write_parquet(_select_sent(messages, window, "size(findings) > 0"), f"{output}/messages")
+    else:
+        files.remove(f"{output}/messages")
+        files.move(f"{output}/stage/messages", f"{output}/messages")
+    return replace(result, tables=rows, store=count_reconciled(totals, doubts["stored"]) if has_store else None)
 
 
-def _find(
-    journal: Journal, messages: DataFrame, again: DataFrame, rules: Rules, evidence: Evidence, has_fifo: bool
-) -> DataFrame:
-    """All findings. Without a store, whatever was sent before the window and has no end is EARLIER."""
-    window, skew_ms = rules.window, rules.skew_ms
-    checks = [deliveries.DUPLICATE, deliveries.POPPED_TWICE, *list_loss_rules(evidence)]
-    if window is not None and not evidence.has_store:
-        is_open = f"fate = '' AND NOT is_passed AND sent_ms < {window.since_ms}"
-        checks.append(Rule(Kind.EARLIER, is_open, "sent_ms"))
-    parts = [
-        apply_rules(with_absence(messages, evidence), checks, "is_active"),
-        deliveries.find_wrong_deliveries(again, skew_ms),
-        deliveries.find_resends(messages),
-    ]
-    if has_fifo:
-        parts.append(check_timeline(build_timeline(messages, skew_ms), 2 * skew_ms).select(COLUMNS))
-    if journal.publishes is not None:
-        parts.append(publishes.find_not_sent(journal.publishes, journal.events, journal.began_ms))
-    found = union_all(*parts)
-    return (found if window is None else filter_findings(found, window)).select(COLUMNS)
+def _find_latest_ms(journal: Journal, window: Window | None, live: Coverage | None) -> int:
+    return live.latest_ms if live else window.until_ms if window else min(journal.ended_ms, TIME_MS_MAX)
 
 
-def _count_orders(messages: DataFrame, span_ms: int) -> DataFrame:
-    """The order of each shard, and of each tenant and run in it. Where a queue has only one, that is the shard's."""
+def _conclude(
+    journal: Journal,
+    rules: Rules,
+    evidence: Evidence,
+    live: Coverage | None,
+    totals: Totals,
+    ledger: Ledger,
+    published: Publishes | None,
+) -> tuple[Audit, Period]:
+    window = rules.window.begun_with(journal.began_ms) if rules.window else None
+    integrity = (
+        live.restrict(journal.integrity)
+        if live
+        else window.classify_gaps(journal.integrity)
+        if window
+        else journal.integrity
+    )
+    latest_ms, is_running = _find_latest_ms(journal, window, live), live is not None
+    complete_ms = (
+        live.complete_ms
+        if live
+        else min([latest_ms, *(gap.from_ms or 0 for gap in integrity.gaps if not gap.until_ms)])
+    )
+    period = ledger.find_period(
+        evidence, window.since_ms if window else evidence.began_ms, complete_ms, is_running=is_running
+    )
+    waiting = 0 if rules.is_drained else totals.of(Kind.NOT_RECEIVED)
+    unended = () if evidence.has_store or evidence.is_live else describe_unended(totals, waiting)
+    verdict = decide_verdict(
+        totals,
+        integrity,
+        ledger.tallies,
+        ledger.count("lost"),
+        is_running=is_running,
+        unended=unended,
+        publishes=published,
+    )
+    if window:
+        unread = [window.describe_unread(journal.unread)] if journal.unread else []
+        if rules.gone_before_ms:
+            unread = [f"messages sent before {format_utc(rules.gone_before_ms)} had left the store, and were not read"]
+        verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
+    statement = build_statement(ledger, period, evidence, latest_ms, totals.of(Kind.LOST_TO_POP))
+    read = journal.nodes, journal.began_ms, journal.ended_ms, window, journal.unread
+    return Audit(totals, verdict, integrity, {}, None, *read, published, statement, ledger.tallies), period
+
+
+def _count_orders(messages: DataFrame, judged: Judged, span_ms: int) -> DataFrame:
+    """The order of each shard, and of each tenant and run in it. If no queue has several, that is the shard's."""
     scopes = (
         "(true AS of_queues, NOT has_tenants AS of_tenants, NOT has_runs AS of_runs, '' AS label)",
         "(false AS of_queues, true AS of_tenants, false AS of_runs, if(has_tenants, 't' || tenant, NULL) AS label)",
         "(false AS of_queues, false AS of_tenants, true AS of_runs, if(has_runs, 'r' || run, NULL) AS label)",
+    )
+    messages = messages.selectExpr(
+        "*", *[f"{name in judged.features} AS {name}" for name in ("has_tenants", "has_runs")]
     )
     copies = messages.where(IS_PLACED).selectExpr("*", f"inline(array({', '.join(scopes)}))").where("label IS NOT NULL")
     places = with_span(
@@ -221,12 +321,14 @@ def _count_orders(messages: DataFrame, span_ms: int) -> DataFrame:
 def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules: Rules) -> dict[str, DataFrame]:
     """`too_old` are messages in the store, or received in the window, of which the earlier events may not have been
     read."""
-    window, has_unread = rules.window, journal.unread or rules.is_excerpt
-    is_unread = f"{sent_at_ms()} < {window.reach.from_ms}" if window and has_unread else "false"
-    is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')" if window else "false"
-    too_old = f"count_if({is_unread} AND (is_stored OR is_received_now)) AS too_old"
+    is_too_old = is_older = "false"
+    if window := rules.window:
+        is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')"
+        is_received = f"last_received_ms >= {window.since_ms} AND first_received_ms <= {window.until_ms}"
+        if journal.unread or rules.is_excerpt:
+            is_too_old = f"{sent_at_ms()} < {window.reach.from_ms} AND (is_stored OR {is_received})"
     return {
-        "of_messages": messages.selectExpr("count_if(is_stored) AS stored", "max(stepped_ms) AS stepped_ms", too_old),
+        "of_messages": messages.selectExpr("count_if(is_stored) AS stored", f"count_if({is_too_old}) AS too_old"),
         "of_findings": found.selectExpr(f"count_if({kind_in(Kind.LOST)} AND {is_older}) AS lost_older"),
     }
 
@@ -238,18 +340,3 @@ def _count_publishes(journal: Journal, found: DataFrame, window: Window | None, 
             files.remove(f"{output}/{name}")
         return None
     return publishes.count_publishes(journal.publishes.where(is_within(window)), found, output, ROWS_SHOWN)
-
-
-def _conclude(
-    journal: Journal, totals: Totals, rules: Rules, store: Reconciled | None, published: Publishes | None
-) -> Audit:
-    window = rules.window.begun_with(journal.began_ms) if rules.window else None
-    integrity = window.classify_gaps(journal.integrity) if window else journal.integrity
-    verdict = decide_verdict(totals, integrity, is_drained=rules.is_drained, store=store, publishes=published)
-    if window:
-        unread = [window.describe_unread(journal.unread)] if journal.unread else []
-        if rules.gone_before_ms:
-            unread = [f"messages sent before {format_utc(rules.gone_before_ms)} had left the store, and were not read"]
-        verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
-    period = journal.began_ms, journal.ended_ms
-    return Audit(totals, verdict, integrity, {}, store, journal.nodes, *period, window, journal.unread, published)

@@ -32,7 +32,7 @@ def main(given: Sequence[str], prog: str) -> int:
         return report_failure(f"{error.filename or folder} can't be written: {error.strerror}.")
     sys.stderr.write(
         f"audit: each machine needs Python 3.11 or newer with `pip install -r {shlex.quote(str(needs))}`.\n"
-        "audit: to read a journal_url at s3://, the driver also needs obstore.\n"
+        "audit: to read a journal_url at s3://, they also need obstore and the AWS_* variables.\n"
         "audit: after this line, put batch, stream or replay and its arguments:\n"
     )
     sys.stdout.write(shlex.join(["spark-submit", "--py-files", str(archive), str(launcher)]) + "\n")

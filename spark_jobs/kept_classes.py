@@ -21,11 +21,12 @@ from spark_jobs.audit import Rules, audit
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.session import ARCHIVE, DRIVER_MEMORY, SMALL, start_session, stop_session, write_archive_option
+from spark_jobs.journal.coverage import Delays
 from spark_jobs.replay.driver import replay
 from spark_jobs.replay.servers import run_server
 from spark_jobs.report.page import write_report
 from spark_jobs.stores.sqlite import read_sqlite
-from spark_jobs.streaming import start
+from spark_jobs.stream.runner import Options, Stream
 from spark_jobs.workload import named
 
 MESSAGES = 100
@@ -80,7 +81,7 @@ def _use(spark: SparkSession, output: Path) -> None:
     stored = read_sqlite(spark, target.data_dir)
     found = audit(spark, target.journals, str(output), Rules(has_all_nodes=True), stored)
     write_report(found, str(output), title="classes", command="")
-    start(spark, target.journals, str(output / "stream"), is_once=True).awaitTermination()
+    Stream(spark, str(output / "stream"), Options(target.journals, Delays(0))).catch_up()
 
 
 def _wait_for_jvm() -> None:

@@ -28,6 +28,7 @@ from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 
+from cqs.statement import Status
 from cqs.util.plural import counted
 from spark_jobs.audit import OUTPUT_TABLES, Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_figures, format_verdict_line
@@ -298,6 +299,8 @@ def _prove(run: Run) -> int:
         _log(f"{name}: {format_figures(view.totals, view.verdict)}")
     _log(*views.verdict.reasons, f"the figures of the verdict are from the {views.leading}")
     _log(*answer.notes, f"{answer.pace}. {answer.reason}", *(f"limit broken: {one}" for one in answer.broken_limits))
+    if views.statement:
+        _log(views.statement.text)
     for row in [paper_table.HEAD, ["--:"] * len(paper_table.HEAD), *answer.paper_table] if run.is_table else ():
         sys.stdout.write(f"| {' | '.join(row)} |\n")
     sys.stdout.write(format_verdict_line(views.by_name[views.leading].totals, views.verdict, page) + "\n")
@@ -400,10 +403,11 @@ def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame)
         skew_ms=options.clock_skew_ms,
         bucket_ms=SPAN_MS,
     )
-    clients = audit_clients(seen, f"{output}/clients", rules)
     if not target.journals:
-        return Views(clients)
+        return Views(audit_clients(seen, f"{output}/clients", rules))
     journal = _audit_journal(spark, run, target, rules)
+    explained = spark.read.parquet(escape_glob(f"{output}/findings")).where(f"status = '{Status.EXPLAINED}'")
+    clients = audit_clients(seen, f"{output}/clients", rules, explained)
     if not can_compare(journal):
         return Views(clients, journal)
     logged, lives = (spark.read.parquet(escape_glob(f"{output}/{name}")) for name in ("lives", "clients/lives"))

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from cqs.statement import Statement
 from spark_jobs.audit import Audit
 from spark_jobs.checks.verdict import State, Verdict
 from spark_jobs.workload import Workload
@@ -58,6 +59,11 @@ class Views:
             return CLIENTS
         violated = (name for name, view in self.by_name.items() if view.verdict.state is State.VIOLATED)
         return next(violated, JOURNAL)
+
+    @property
+    def statement(self) -> Statement | None:
+        """The journal's, unless the clients contradict it."""
+        return self.by_name[self.leading].statement
 
     @property
     def verdict(self) -> Verdict:

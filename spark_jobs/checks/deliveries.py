@@ -10,11 +10,18 @@ A receive that was released to the queue is not a delivery; a repeat with the sa
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from pyspark.sql import DataFrame
 
 from cqs.events import EventName
-from spark_jobs.checks.findings import Kind, Rule, apply_rules, time_text
-from spark_jobs.journal.tables import QUEUE
+from cqs.faults import Redelivery
+from cqs.statement import Status
+from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence, Judgement
+from spark_jobs.checks.findings import Finding, Kind
+from spark_jobs.checks.history import History, Repeat, order_of
+from spark_jobs.checks.window import format_exactly
+from spark_jobs.journal.tables import QUEUE, Step
 
 TIMED_OUT = "timeout ran out"
 SHOWN = "made visible"
@@ -27,49 +34,71 @@ REASONS = {
     "again_after_delete": DELETED,
 }
 """The reasons of duplicates, by the name of their count."""
-DUPLICATE = Rule(
-    Kind.DUPLICATE, "deliveries > 1", "first_received_ms", "concat(deliveries, ' deliveries')", "deliveries - 1"
-)
-POPPED_TWICE = Rule(Kind.POPPED_TWICE, "pops > 1", "first_received_ms", "concat(pops, ' pops')")
-"""Rules for messages."""
+LATE_CHANGE = "a change of visibility after the timeout had ended"
 
 
-def select_redeliveries(messages: DataFrame, skew_ms: int, *kept: str) -> DataFrame:
-    """One row for each of their `redeliveries`, with its `reason`."""
-    rows = messages.selectExpr(*QUEUE, "tenant", "run", "address", *kept, "inline(redeliveries)")
-    return with_reason(rows, skew_ms)
+def check_deliveries(history: History, evidence: Evidence) -> Iterator[Finding]:
+    """Yields the findings about a message's deliveries, and lists the reasons in its `redeliveries`."""
+    message, gone, skew_ms = history.message, history.gone, evidence.skew_ms
+    first_ms, count = message.first_received_ms, message.deliveries
+    if count > 1:
+        yield history.note(Kind.DUPLICATE, first_ms, Status.ALLOWED, f"{count} deliveries")._replace(amount=count - 1)
+    if message.pops > 1:
+        judged = evidence.judge(Kind.POPPED_TWICE, first_ms or 0, message.last_ms)
+        yield history.note(Kind.POPPED_TWICE, first_ms, judged, f"{message.pops} pops")
+    for place, step in enumerate(history.holds):
+        if step.event == EventName.HIDDEN or step in history.repeats:
+            continue
+        previous, at_ms = history.holds[place - 1] if place else None, step.received_ms
+        reason = SHOWN if previous and previous.event == EventName.HIDDEN else TIMED_OUT
+        if gone and order_of(gone) < order_of(step):
+            if step.incarnation == gone.incarnation and step.number < gone.number:
+                message.stepped_ms = at_ms - gone.at_ms
+            if at_ms > gone.at_ms + skew_ms:
+                reason, judged = DELETED, _judge(Kind.RESURRECTED, step, gone, evidence)
+                yield history.note(Kind.RESURRECTED, at_ms, judged, f"gone at {format_exactly(gone.at_ms)}")
+        elif previous and at_ms + skew_ms < previous.hidden_until_ms and not _is_shown(history, at_ms, skew_ms):
+            reason, judged = TOO_SHORT, _judge(Kind.HIDDEN_TOO_SHORT, step, previous, evidence)
+            if _follows_late_change(history, place, skew_ms):
+                judged = Judgement(at_ms, Status.EXPLAINED, LATE_CHANGE)
+            detail = f"hidden until {format_exactly(previous.hidden_until_ms)}, then {step.event}"
+            yield history.note(Kind.HIDDEN_TOO_SHORT, at_ms, judged, detail)
+        if previous:
+            message.redeliveries.append(Repeat(at_ms, reason))
 
 
-def with_reason(deliveries: DataFrame, skew_ms: int = 0) -> DataFrame:
-    """Adds `reason`, which is null for a message's first delivery."""
-    reason = f"""CASE WHEN previous_event IS NULL THEN NULL
-        WHEN {resurrected(skew_ms).condition} THEN '{DELETED}'
-        WHEN {hidden_too_short(skew_ms).condition} THEN '{TOO_SHORT}'
-        WHEN previous_event = '{EventName.HIDDEN}' THEN '{SHOWN}' ELSE '{TIMED_OUT}' END"""
-    return deliveries.selectExpr("*", f"{reason} AS reason")
+def _judge(kind: Kind, step: Step, ignored: Step, evidence: Evidence) -> Judgement:
+    previous = ignored.time_ms, ignored.event, step.event == EventName.FROM_STORE, ignored.received_ms
+    delivery = Redelivery(step.uid, step.shard, step.is_fifo, step.received_ms, *previous)
+    return evidence.judge(kind, ignored.time_ms, step.received_ms, delivery)
 
 
-def hidden_too_short(skew_ms: int = 0) -> Rule:
-    """For deliveries: more than `skew_ms` before the message should have become visible, unless it was deleted."""
-    is_early = f"received_ms + {skew_ms} < previous_until_ms AND deleted_before_ms IS NULL"
-    detail = f"concat('hidden until ', {time_text('previous_until_ms')}, ', then ', event)"
-    return Rule(Kind.HIDDEN_TOO_SHORT, is_early, "received_ms", detail)
+def _is_shown(history: History, at_ms: int, skew_ms: int) -> bool:
+    """Whether a consumer made the message visible at that time, by a clock that may differ."""
+    changes = (step for step in history.holds if step.event == EventName.HIDDEN)
+    return any(step.hidden_until_ms <= step.at_ms and abs(step.time_ms - at_ms) <= skew_ms for step in changes)
 
 
-def resurrected(skew_ms: int = 0) -> Rule:
-    """For deliveries: more than `skew_ms` after a delete of the message was acknowledged, or after its move."""
-    detail = f"concat('gone at ', {time_text('deleted_before_ms')})"
-    return Rule(Kind.RESURRECTED, f"received_ms > deleted_before_ms + {skew_ms}", "received_ms", detail)
+def _follows_late_change(history: History, place: int, skew_ms: int) -> bool:
+    """Whether the hold at this place follows a race that a standard queue allows:
 
-
-def find_wrong_deliveries(deliveries: DataFrame, skew_ms: int, *kept: str) -> DataFrame:
-    """Findings: those that are resurrected, or were hidden too short."""
-    return apply_rules(deliveries, [resurrected(skew_ms), hidden_too_short(skew_ms)], *kept)
+    consumer    its timeout ends ─────────────────────── hides the message again
+    receive                      takes the message ───────────────────────────── delivers it, or gives it back
+    """
+    if place < 2 or history.message.is_fifo:
+        return False
+    before, change, delivery = history.holds[place - 2 : place + 1]
+    is_late = change.event == EventName.HIDDEN and before.hidden_until_ms <= change.at_ms + skew_ms
+    takes = delivery, *history.select(EventName.GIVEN_BACK)
+    return is_late and any(abs(take.at_ms - change.at_ms) <= LOGGED_LATE_MS + skew_ms for take in takes)
 
 
 def find_resends(messages: DataFrame) -> DataFrame:
-    """Findings: messages that repeat an index of their run's sender, because the sender got no answer and retried. They
+    """Finds the messages that repeat an index of their run's sender, because the sender got no answer and retried. They
     are not the queue's duplicates."""
     numbered = messages.where("is_known AND NOT is_arrival AND sender != '' AND index >= 0")
     firsts = numbered.selectExpr("*", "min(address) OVER (PARTITION BY uid, run, sender, index) AS first")
-    return apply_rules(firsts, [Rule(Kind.SENT_AGAIN, "address != first", "sent_ms", "concat('repeats ', first)")])
+    return firsts.where("address != first").selectExpr(
+        *(*QUEUE, "tenant", "run", "address", "message_id", "window_ms", "sent_ms AS at_ms", "1L AS amount"),
+        *(f"'{Kind.SENT_AGAIN}' AS kind", f"'{Status.ALLOWED}' AS status", "'repeats ' || first AS detail"),
+    )

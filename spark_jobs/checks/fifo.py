@@ -11,11 +11,7 @@ be taken before that. A receive that finds the first message dead or expired del
 expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message was
 visible. The state is the unfinished messages of one group, about 200 bytes per message.
 
-The streaming audit checks one section of the timeline at a time:
-
-    carried │ steps until `settled_ms` │ later steps
-            └─ final findings          └─ preliminary findings: later lines may explain them
-                                       └─► carried: each message that is unfinished then, or just finished
+Each finding is about two messages, so the stream can check any part of a group that has both.
 """
 
 from __future__ import annotations
@@ -25,31 +21,26 @@ from collections.abc import Iterable, Iterator
 from heapq import heappop, heappush
 from itertools import groupby, islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from cqs.events import EventName
-from spark_jobs.checks.findings import Kind
-from spark_jobs.common.staging import partition_by
-from spark_jobs.journal.tables import ARRIVED, BEGINS, IS_HIDE, QUEUE, event_in
+from cqs.faults import Redelivery
+from cqs.statement import Status
+from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Evidence
+from spark_jobs.checks.findings import FINDINGS, Kind
+from spark_jobs.checks.history import History, TimelineStep
+from spark_jobs.common.staging import partition_by, to_spark
+from spark_jobs.journal.tables import ENDS, QUEUE, SENDS
 
-if TYPE_CHECKING:
-    import pyarrow as pa
-
-_SENDS = (EventName.SENT.value, ARRIVED)
-_FINISHES = (EventName.DELETED.value, EventName.MOVED.value, EventName.EXPIRED.value, EventName.DOUBTFUL.value)
-_UNFINISHED, _FINISHED = "unfinished", "finished"
-LOGGED_LATE_MS = 10_000
 GROUP = ("uid", "generation", "tenant")
 """The columns that identify a message group. A purge ends its messages: later messages belong to a new group."""
-TIMELINE_ORDER = ("is_new", "time_ms", "is_send", "receive_number", "at_ms", "number")
-CARRIED = (
-    "account string, queue string, uid long, generation long, tenant string, "
-    "event string, time_ms long, address string, sequence long, call string, until_ms long"
-)
-"""A group, and the fields of a GroupEvent."""
-_CHECKED = f"{CARRIED}, run string, kind string, at_ms long, amount long, detail string, is_closed boolean"
+TIMELINE_ORDER = ("time_ms", "is_send", "receive_number", "at_ms", "number")
+CHECKED = FINDINGS.append(pa.field("is_closed", pa.bool_())).append(pa.field("is_other_closed", pa.bool_()))
+_FINISHES = ENDS | {EventName.DOUBTFUL}
+_Row = dict[str, Any]
 _ROWS_A_BATCH = 10_000
 
 
@@ -79,7 +70,7 @@ class GroupChecker:
 
     def step(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
         """What is wrong with this step: the kind, and the sequence number of the other message."""
-        if entry.event in _SENDS:
+        if entry.event in SENDS:
             if not self._is_finished(entry):
                 self._begin(entry)
             return []
@@ -95,35 +86,20 @@ class GroupChecker:
                 self._held[sequence] = (entry.until_ms, self._held[sequence][1])
             return []
         self._begin(entry)
-        wrong = self._wrong(entry)
+        wrong = self.check(entry)
         if self._is_finished(entry):
             self._unfinished.pop(sequence, None)
             self._sequences.pop(entry.address, None)
-        else:
+            self._held.pop(sequence, None)
+        elif sequence in self._unfinished:
             self._held[sequence] = (entry.until_ms, entry.call)
         return wrong
 
-    def carried(self, until_ms: int) -> list[GroupEvent]:
-        """The state after all transitions up to `until_ms`, as input to `carry` of a new group."""
-        left = [
-            GroupEvent(_UNFINISHED, until_ms, address, sequence, call, held_until_ms)
-            for sequence, address in self._unfinished.items()
-            for held_until_ms, call in [self._held.get(sequence, (0, ""))]
-        ]
-        return left + [
-            GroupEvent(_FINISHED, time_ms, address, 0, "", 0)
-            for time_ms, address in self._just_finished
-            if time_ms >= until_ms - self._early_ms
-        ]
+    def get_address(self, sequence: int) -> str:
+        return self._unfinished[sequence]
 
-    def carry(self, entry: GroupEvent) -> None:
-        """Restores carried state; call it before any step, in order of time."""
-        if entry.event == _FINISHED:
-            self._finish(entry)
-            return
-        self._begin(entry)
-        if entry.call:
-            self._held[entry.sequence] = (entry.until_ms, entry.call)
+    def is_unfinished(self, address: str) -> bool:
+        return address in self._sequences
 
     def _finish(self, entry: GroupEvent) -> None:
         self._just_finished.append((entry.time_ms, entry.address))
@@ -143,7 +119,8 @@ class GroupChecker:
             self._unfinished[entry.sequence] = entry.address
             heappush(self._lowest, entry.sequence)
 
-    def _wrong(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
+    def check(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
+        """Returns what is wrong with a delivery in the present state."""
         for sequence in [s for s, (until_ms, _) in self._held.items() if until_ms <= entry.time_ms]:
             del self._held[sequence]
         others = (s for s, (_, call) in self._held.items() if call != entry.call and s != entry.sequence)
@@ -171,66 +148,78 @@ class GroupChecker:
         return lowest
 
 
-def build_timeline(messages: DataFrame, skew_ms: int = 0, after_ms: int = 0) -> DataFrame:
-    """The steps of messages in FIFO queues after `after_ms`, with their GROUP: the fields of a GroupEvent, and the rest
-    of TIMELINE_ORDER. A step that happened after `after_ms` never counts from before it. Excluded are resurrections,
-    sends logged after their message was already received, and early doubts about a send."""
-    own = *QUEUE, "generation", "tenant", "run", "address"
-    seen_ms = "least(first_received_ms, deleted_ms, moved_ms, expired_ms) AS seen_ms"
-    steps = messages.where("is_fifo AND is_heard").selectExpr(
-        *own, "sent_ms", "gone_ms", "left_after_ms", seen_ms, "inline(timeline)"
-    )
-    is_excluded = (
-        f"received_ms > gone_ms + {skew_ms} OR {BEGINS} AND seen_ms < time_ms "
-        f"OR {event_in(EventName.DOUBTFUL)} AND time_ms <= sent_ms"
-    )
-    found_ms = f"greatest(time_ms - {LOGGED_LATE_MS}, sent_ms + 1, left_after_ms)"
-    left_ms = f"if({event_in(EventName.MOVED, EventName.EXPIRED)}, {found_ms}, NULL)"
-    early_ms = f"if({event_in(*_FINISHES)} OR {IS_HIDE}, {skew_ms}, 0)"
-    earliest_ms = f"if({IS_HIDE}, received_ms, NULL), least(time_ms, {after_ms + 1})"
-    line = steps.where(f"NOT coalesce({is_excluded}, false)").selectExpr(
-        *own,
-        f"if(is_replay, '{EventName.HIDDEN}', event) AS event",
-        f"greatest(least(time_ms, {left_ms}, nullif(begun_ms, 0)) - {early_ms}, {earliest_ms}) AS time_ms",
-        *("sequence", "call", "hidden_until_ms AS until_ms", f"{BEGINS} AS is_send", "true AS is_new"),
-        *("receive_number", "at_ms", "number"),
-    )
-    return line.where(f"time_ms > {after_ms}")
+def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
+    """Yields the steps of a FIFO message at the times from which they count. Left out are resurrections, a send that
+    was logged after its message was received, and early doubts about a send."""
+    sent_ms, gone = history.message.sent_ms, history.gone
+    seen = [step.time_ms for step in (*history.deliveries[:1], *history.ends)]
+    for step in (*history.sends, *history.holds, *history.ends, *history.doubts):
+        event, time_ms = EventName.HIDDEN if step in history.repeats else step.event, step.time_ms
+        is_resurrection = gone is not None and step.received_ms > gone.at_ms + skew_ms
+        is_late_send = event in SENDS and min(seen, default=time_ms) < time_ms
+        if is_resurrection or is_late_send or (event == EventName.DOUBTFUL and time_ms <= (sent_ms or 0)):
+            continue
+        if event in (EventName.MOVED, EventName.EXPIRED):
+            hidden = [hold.hidden_until_ms for hold in history.holds if hold.time_ms <= time_ms]
+            time_ms = min(time_ms, max(time_ms - LOGGED_LATE_MS, (sent_ms or 0) + 1, *hidden[-1:]))
+        if event in _FINISHES:
+            time_ms = min(time_ms, step.begun_ms or time_ms) - skew_ms
+        elif step.event == EventName.HIDDEN:
+            time_ms = max(time_ms - skew_ms, step.received_ms)
+        call, order = f"{step.incarnation}/{step.call}", (event in SENDS, step.receive_number, step.at_ms, step.number)
+        yield TimelineStep(event, time_ms, *order, step.sequence, call, step.hidden_until_ms, step.received_ms)
 
 
-def check_timeline(line: DataFrame, early_ms: int, settled_ms: int | None = None) -> DataFrame:
-    """Findings, one per wrong delivery, of a timeline in which finishes may be up to `early_ms` early. With
-    `settled_ms`, those until then have `is_closed`, and rows without a `kind` are the state at that time, as CARRIED.
-    Such rows are taken back as steps that are not `is_new`."""
+def select_timeline(messages: DataFrame) -> DataFrame:
+    """Selects the steps of FIFO messages, each with what a finding says of its message."""
+    own = *QUEUE, "shard", "generation", "tenant", "run", "address", "message_id", "window_ms"
+    return messages.selectExpr(*own, "last_received_ms", "is_missing", "is_closed", "inline(timeline)")
+
+
+def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = None) -> DataFrame:
+    """Finds the wrong deliveries, as CHECKED, on a timeline whose finishes may be up to `early_ms` early. Without
+    evidence, they have no status."""
 
     def check(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        import pyarrow as pa
-
-        groups = groupby((row for batch in batches for row in batch.to_pylist()), itemgetter(*QUEUE, *GROUP))
-        found = (row for _, steps in groups for row in _check_group(steps, early_ms, settled_ms))
-        fields = [
-            (name, {"long": "int64", "boolean": "bool"}.get(kind, kind))
-            for name, kind in map(str.split, _CHECKED.split(","))
-        ]
+        groups = groupby((row for batch in batches for row in batch.to_pylist()), itemgetter(*GROUP))
+        found = (row for _, steps in groups for row in _check_group(steps, early_ms, evidence))
         while some := list(islice(found, _ROWS_A_BATCH)):
-            yield pa.RecordBatch.from_pylist(some, pa.schema(fields))
+            yield pa.RecordBatch.from_pylist(some, CHECKED)
 
-    return partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER).mapInArrow(check, _CHECKED)
+    in_order = partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER)
+    return in_order.mapInArrow(check, to_spark(CHECKED))
 
 
-def _check_group(steps: Iterable[dict[str, Any]], early_ms: int, settled_ms: int | None) -> Iterator[dict[str, Any]]:
+def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None) -> Iterator[_Row]:
+    """A message that is gone, or may have ended in a gap, is overtaken once, and not by every later delivery."""
     group, fields_of = GroupChecker(early_ms), itemgetter(*GroupEvent._fields)
+    latest: dict[str, _Row] = {}
     for step in steps:
-        entry = GroupEvent(*fields_of(step))
-        if not step["is_new"]:
-            group.carry(entry)
-            continue
-        if settled_ms is not None and entry.time_ms > settled_ms:
-            yield from (step | left._asdict() for left in group.carried(settled_ms))
-            settled_ms = None
-        for kind, other in group.step(entry):
-            detail = f"sequence number {other} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
-            found = {"kind": kind.value, "at_ms": entry.time_ms, "amount": 1, "detail": detail}
-            yield step | found | {"is_closed": settled_ms is not None}
-    if settled_ms is not None:
-        yield from (step | left._asdict() for left in group.carried(settled_ms))
+        entry, found = GroupEvent(*fields_of(step)), []
+        latest[entry.address], wrong = step, group.step(entry)
+        while wrong:
+            kind, sequence = wrong.pop()
+            other = latest[group.get_address(sequence)]
+            detail = f"sequence number {sequence} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
+            found.append(step | {"kind": kind, "at_ms": entry.time_ms, "amount": 1, "detail": detail})
+            if evidence is not None:
+                found[-1] |= _judge(kind, step, other, evidence, is_repeat=sequence > entry.sequence)
+                is_silent = (other["last_received_ms"] or 0) < entry.time_ms
+                is_in_gap = found[-1]["status"] is Status.UNDECIDED and found[-1]["cause"] not in (CLOCKS, MISSING_NODE)
+                if is_silent and (other["is_missing"] or is_in_gap):
+                    group.step(entry._replace(event=EventName.DOUBTFUL, address=other["address"]))
+                    wrong = group.check(entry)
+        yield from sorted(found, key=lambda one: one.get("status") is not Status.VIOLATION)[:1]
+        if not group.is_unfinished(entry.address):
+            del latest[entry.address]
+
+
+def _judge(kind: Kind, step: _Row, other: _Row, evidence: Evidence, *, is_repeat: bool) -> _Row:
+    """No gap has ended an overtaken message that is delivered later. A fault can explain only a repeat of a
+    message from before the one that is held."""
+    at_ms, is_from_store = step["time_ms"], step["event"] == EventName.FROM_STORE
+    was_there = kind is Kind.FIFO_ORDER and (other["last_received_ms"] or 0) >= at_ms
+    previous = other["time_ms"], other["event"], is_from_store, other["received_ms"]
+    delivery = Redelivery(step["uid"], step["shard"], True, at_ms, *previous) if is_repeat else None
+    judged = evidence.judge(kind, at_ms if was_there else other["time_ms"], at_ms, delivery)
+    return judged._asdict() | {"other": other["address"], "is_other_closed": other["is_closed"]}

@@ -23,6 +23,7 @@ GROUPS = {"queues": QUEUE, "tenants": ["account", "tenant"], "runs": ["run"]}
 LABELS = [*QUEUE, "tenant", "run"]
 HOUR_MS = 3_600_000
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "p95": 0.95, "p99": 0.99, "p999": 0.999}
+IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
 IS_RECEIVED = "is_known AND deliveries > 0"
 """Whether a message has a latency."""
 WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"

@@ -3,12 +3,16 @@ verdict and drill-down all use one table."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
 
+import msgspec
 from pyspark.sql import DataFrame
+
+from cqs.statement import Status
+from spark_jobs.journal.tables import to_arrow
 
 
 class Kind(StrEnum):
@@ -48,45 +52,56 @@ class Kind(StrEnum):
     """The clients saw something else than the journal says (`spark_jobs.clients.differences`)."""
 
 
-_MESSAGE = ["account", "queue", "uid", "tenant", "run", "address"]
-COLUMNS = ["kind", *_MESSAGE, "at_ms", "amount", "detail"]
-EXAMPLES_MAX = 20
-"""Of each kind."""
-_YEAR_10000_MS = 253_402_300_800_000
-
-
-class Rule(NamedTuple):
-    """A finding as SQL over a row that has the queue, tenant, run and address of a message."""
+class Finding(NamedTuple):
+    """Something of note about one message."""
 
     kind: Kind
-    condition: str
-    at_ms: str
-    detail: str = "''"
-    amount: str = "1"
+    account: str
+    queue: str
+    uid: int
+    tenant: str
+    run: str
+    address: str
+    at_ms: int | None
+    amount: int
+    detail: str
+    message_id: str
+    """The id that its sender got, which differs from the address after a move."""
+    window_ms: int
+    found_ms: int
+    """The time of the event that shows it."""
+    status: Status
+    cause: str = ""
+    cause_ms: int = 0
+    """The fault or gap that explains it or leaves it undecided, and when that began."""
+    other: str = ""
+    """The address of the FIFO message that it overtook."""
+
+
+FINDINGS = to_arrow(Finding)
+COLUMNS = FINDINGS.names[: FINDINGS.names.index("message_id")]
+"""The columns that the clients' findings have too."""
+LOSSES = (Kind.LOST, Kind.NOT_RECEIVED, Kind.CORRUPTED)
+"""A message is lost if such a finding is a violation."""
+EXAMPLES_MAX = 20
+"""Of each kind."""
+
+
+class Tally(msgspec.Struct, frozen=True):
+    """The findings of one status, kind and cause: how many there are, and when the first and the last were found."""
+
+    status: Status
+    kind: Kind
+    count: int
+    cause: str = ""
+    cause_ms: int = 0
+    first_ms: int = 0
+    last_ms: int = 0
 
 
 def kind_in(*kinds: Kind) -> str:
     """Whether a finding is of one of these kinds, as SQL."""
     return f"kind IN ({', '.join(repr(kind.value) for kind in kinds)})"
-
-
-def apply_rules(rows: DataFrame, rules: Sequence[Rule], *kept: str) -> DataFrame:
-    """The findings, in one pass over the rows; with COLUMNS and the `kept` ones."""
-    found = ", ".join(
-        f"if({rule.condition}, named_struct('kind', '{rule.kind}', 'at_ms', bigint({rule.at_ms}), "
-        f"'amount', bigint({rule.amount}), 'detail', string({rule.detail})), NULL)"
-        for rule in rules
-    )
-    wrong = rows.where(" OR ".join(f"({rule.condition})" for rule in rules))
-    listed = wrong.selectExpr(*_MESSAGE, *kept, f"inline(array({found}))")
-    return listed.where("kind IS NOT NULL").select(*COLUMNS, *kept)
-
-
-def time_text(ms: str) -> str:
-    """The column `ms` for a finding's `detail`, as SQL: 2026-09-21 22:40:00.250 UTC; the number itself if there is no
-    such date, which a damaged line may contain."""
-    date = f"date_format(timestamp_millis({ms}), 'yyyy-MM-dd HH:mm:ss.SSS z')"
-    return f"if({ms} >= 0 AND {ms} < {_YEAR_10000_MS}, {date}, concat({ms}, ' ms'))"
 
 
 def select_examples(found: DataFrame, by: str = "kind") -> DataFrame:

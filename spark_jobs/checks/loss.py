@@ -29,106 +29,98 @@ A message without a recorded send is unexpected, unless:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator
 
-from pyspark.sql import DataFrame
-
+from cqs.events import EventName
+from cqs.statement import Status
 from cqs.topic import KEPT_ACCOUNT
-from spark_jobs.checks.findings import Kind, Rule
-from spark_jobs.journal.integrity import Gap, GapKind
-from spark_jobs.journal.pruning import RETENTION_MS
-from spark_jobs.journal.tables import sent_at_ms
+from spark_jobs.checks.evidence import Evidence, Judgement
+from spark_jobs.checks.findings import Finding, Kind
+from spark_jobs.checks.history import History
 
-ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
-"""Every store keeps messages at least this long, whatever the clocks of its nodes say."""
 UNANSWERED = "its pop reached nobody"
 IN_DOUBT = "the delete of its pop had an unknown outcome"
 UNRECORDED = "a node was killed before it recorded the pop, which it may have answered"
 NOT_RECORDED = "received, but its send is not recorded"
-IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
-IS_THERE = "(is_known OR deliveries > 0 OR fate != '')"
-"""Whether the journal shows that the message existed."""
-CORRUPTED = Rule(
-    Kind.CORRUPTED,
-    "received_md5_min != md5 OR received_md5_max != md5",
-    "coalesce(first_received_ms, moved_ms)",
-    "concat('sent ', md5, ' received ', if(received_md5_min != md5, received_md5_min, received_md5_max))",
-)
-"""Delivered, or moved to another queue, with a body whose MD5 is not that of the body sent."""
-NEVER_MS = 1 << 62
+IN_A_GAP = "its end may be among events that are missing from the journal"
 
 
-@dataclass(frozen=True, slots=True)
-class Evidence:
-    """What is known besides the events."""
+def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
+    """Yields what there is to say of a message that has not ended, or that a pop has cost."""
+    message, gone_ms = history.message, history.missing_ms or evidence.read_ms
+    since_ms = message.sent_ms or message.first_received_ms
+    seen_ms = max(message.sent_ms or 0, message.last_received_ms or 0)
+    is_waiting = message.is_known and not message.deliveries and not message.fate
+    is_unreceived = is_waiting and not message.is_passed and (message.is_stored or not message.may_have_ended)
+    is_end_doubted = since_ms is not None and any(one.at_ms + evidence.skew_ms > since_ms for one in history.doubts)
+    due_ms, asked_ms = max(message.sent_ms or 0, message.visible_ms or 0) + evidence.skew_ms, history.queue.asked_ms
+    is_due = due_ms <= (asked_ms or due_ms) and message.account != KEPT_ACCOUNT  # No receiver drains kept copies.
+    is_lost = message.is_missing and not message.may_have_ended
+    is_gone = is_unreceived and is_due if evidence.is_drained and not evidence.has_store else is_lost
 
-    began_ms: int
-    """When the journal began."""
-    gaps: Sequence[Gap]
-    skew_ms: int = 0
-    has_store: bool = False
-    is_drained: bool = False
-
-
-def not_received(condition: str, skew_ms: int = 0, unless: str = "false") -> list[Rule]:
-    """For messages that meet the condition: they were due when their queue was last asked (`asked_ms`, by a clock that
-    may be `skew_ms` ahead), or not. No receiver can drain a topic's kept copies. `unless` excuses those that were."""
-    return [
-        Rule(Kind.NOT_RECEIVED, f"{condition} AND {_is_due(skew_ms)} AND NOT ({unless})", "sent_ms"),
-        Rule(Kind.NOT_DUE, f"{condition} AND NOT {_is_due(skew_ms)}", "sent_ms"),
-    ]
-
-
-def _is_due(skew_ms: int) -> str:
-    return f"(coalesce(greatest(sent_ms, visible_ms) + {skew_ms} <= asked_ms, true) AND account != '{KEPT_ACCOUNT}')"
-
-
-def with_absence(messages: DataFrame, evidence: Evidence) -> DataFrame:
-    """Adds what the rules need: `is_missing` from the store without an end; `is_unreceived`, and may be waiting;
-    `is_end_doubted`; and `pop_loss`, how single delivery cost it, or null."""
-    skew_ms, since_ms = evidence.skew_ms, f"coalesce(sent_ms, {sent_at_ms()})"
-    is_missing = f"{IS_THERE} AND fate = '' AND NOT is_stored" if evidence.has_store else "is_passed"
-    known = messages.selectExpr(
-        "*",
-        f"{is_missing} AS is_missing",
-        f"{IS_WAITING} AND NOT is_passed AND (may_have_ended = '' OR is_stored) AS is_unreceived",
-        f"coalesce(doubtful_ms + {skew_ms} > coalesce(sent_ms, first_received_ms), false) AS is_end_doubted",
-    )
-    is_drained = evidence.is_drained and not evidence.has_store
-    is_gone = f"is_unreceived AND {_is_due(skew_ms)}" if is_drained else "is_missing AND may_have_ended = ''"
-    kills = [gap.until_ms or NEVER_MS for gap in evidence.gaps if gap.kind in (GapKind.NO_END, GapKind.NO_LAST)]
-    pop_loss = f"""CASE WHEN is_unanswered THEN '{UNANSWERED}'
-        WHEN NOT (has_pops AND deliveries = 0 AND {is_gone}) THEN NULL
-        WHEN is_end_doubted THEN '{IN_DOUBT}'
-        WHEN {since_ms} - {skew_ms} <= {max(kills, default="NULL")} THEN '{UNRECORDED}' END"""
-    return known.selectExpr("*", f"{pop_loss} AS pop_loss")
+    pop_loss = UNANSWERED if message.is_unanswered else ""
+    if not pop_loss and history.queue.has_pops and is_gone and not message.deliveries:
+        pop_loss = IN_DOUBT if is_end_doubted else UNRECORDED if evidence.has_kill(seen_ms, gone_ms) else ""
+    if pop_loss:
+        yield history.note(Kind.LOST_TO_POP, message.sent_ms or history.address_ms, Status.ALLOWED, pop_loss)
+        return
+    if is_lost and not is_end_doubted:
+        judged = evidence.judge(Kind.LOST, seen_ms, gone_ms)
+        moved = f"moved here; its message id is {message.message_id}" * (message.message_id != message.address)
+        if judged.status is Status.UNDECIDED:
+            yield history.note(Kind.PERHAPS_ENDED, since_ms, judged, IN_A_GAP)
+        else:
+            yield history.note(Kind.LOST, since_ms, judged, moved if message.is_known else NOT_RECORDED)
+    if message.may_have_ended and (message.is_missing or (is_waiting and not evidence.has_store)):
+        yield history.note(Kind.PERHAPS_ENDED, since_ms, Judgement(gone_ms, Status.UNDECIDED), message.may_have_ended)
+    if is_unreceived and not (is_due and evidence.is_drained):
+        status = Status.ALLOWED if message.is_missing else Status.OPEN
+        yield history.note(Kind.NOT_RECEIVED if is_due else Kind.NOT_DUE, since_ms, status)
+    elif is_unreceived and not is_end_doubted:
+        yield history.note(Kind.NOT_RECEIVED, since_ms, evidence.judge(Kind.NOT_RECEIVED, seen_ms, gone_ms))
+    is_earlier = evidence.window and message.sent_ms and message.sent_ms < evidence.window.since_ms
+    if is_earlier and not (evidence.has_store or message.fate or message.is_missing):
+        yield history.note(Kind.EARLIER, since_ms, Status.OPEN)
 
 
-def list_loss_rules(evidence: Evidence) -> list[Rule]:
-    """The rules for the rows of `with_absence`. Those about the store find nothing if it was not read."""
-    since_ms, is_older = "coalesce(sent_ms, first_received_ms)", f"{sent_at_ms()} < {evidence.began_ms}"
-    is_lost = "is_missing AND may_have_ended = '' AND pop_loss IS NULL AND NOT is_end_doubted"
-    is_away = "is_missing" if evidence.has_store else f"(is_missing OR {IS_WAITING})"
-    is_untried = "doubtful_ms IS NULL AND answered_ms IS NULL"
-    is_nowhere = f"answered_ms IS NOT NULL AND NOT {IS_THERE} AND NOT is_stored"
-    may_wait = "false" if evidence.is_drained or evidence.has_store else "doubtful_ms IS NOT NULL"
-    unsent = [
-        Rule(Kind.UNEXPECTED, f"NOT is_known AND deliveries > 0 AND {is_untried}", "first_received_ms"),
-        Rule(Kind.ORPHAN, f"is_stored AND NOT is_heard AND {is_untried}", "NULL"),
-        Rule(Kind.NEVER_STORED, f"{is_nowhere} AND NOT ({may_wait})", "answered_ms"),
-        Rule(Kind.NOT_RECEIVED, f"{is_nowhere} AND {may_wait}", "answered_ms"),
-    ]
-    moved_id = "if(message_id NOT IN ('', address), 'moved here; its message id is ' || message_id, '')"
-    excuse = "is_end_doubted" if evidence.is_drained else "false"
-    return [
-        CORRUPTED,
-        Rule(Kind.LOST, is_lost, since_ms, f"if(is_known, {moved_id}, '{NOT_RECORDED}')"),
-        *not_received("is_unreceived AND pop_loss IS NULL", evidence.skew_ms, excuse),
-        Rule(Kind.PERHAPS_ENDED, f"may_have_ended != '' AND {is_away}", since_ms, "may_have_ended"),
-        Rule(Kind.LOST_TO_POP, "pop_loss IS NOT NULL", f"coalesce(sent_ms, {sent_at_ms()})", "pop_loss"),
-        Rule(Kind.STILL_STORED, "is_stored AND fate != ''", "ended_ms", "fate"),
-        Rule(Kind.STORED_CORRUPTED, "stored_md5 != md5", "sent_ms", "fate"),
-        *[rule._replace(condition=f"{rule.condition} AND NOT {is_older}") for rule in unsent],
-        *[rule._replace(kind=Kind.OLDER, condition=f"{rule.condition} AND {is_older}") for rule in unsent],
-    ]
+def find_damage(history: History, evidence: Evidence) -> Iterator[Finding]:
+    """Yields a finding for a changed body, and for a message that outlives its end in the store."""
+    message, found = history.message, []
+    if changed := {message.received_md5_min, message.received_md5_max} - {message.md5, None}:
+        detail = f"sent {message.md5} received {min(map(str, changed))}"
+        found.append((Kind.CORRUPTED, message.first_received_ms or message.moved_ms, detail))
+    if message.stored_md5 not in (message.md5, None):
+        found.append((Kind.STORED_CORRUPTED, message.sent_ms, message.fate))
+    if message.is_stored and message.fate:
+        found.append((Kind.STILL_STORED, message.ended_ms, message.fate))
+    for kind, at_ms, detail in found:
+        yield history.note(kind, at_ms, evidence.judge(kind, history.address_ms, message.last_ms), detail)
+
+
+def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
+    """Yields a finding for each claim that the message exists which no send supports."""
+    message, answers = history.message, history.select(EventName.DEDUPLICATED)
+    is_older, is_forgotten = history.address_ms < evidence.began_ms, history.address_ms <= evidence.forgotten_ms
+
+    def note(kind: Kind, at_ms: int | None, detail: str = "", *, may_be_older: bool = True) -> Finding:
+        if may_be_older and (is_older or is_forgotten):
+            is_harmless = evidence.is_live and not evidence.window and (is_older or kind is not Kind.UNEXPECTED)
+            return history.note(Kind.OLDER, at_ms, Status.ALLOWED if is_harmless else Status.UNDECIDED, detail)
+        judged = evidence.judge(kind, history.address_ms, at_ms or history.address_ms)
+        return history.note(kind, at_ms, Status.OPEN if kind is Kind.NOT_RECEIVED else judged, detail)
+
+    if not (message.is_known or history.doubts or answers):
+        if message.deliveries:
+            yield note(Kind.UNEXPECTED, message.first_received_ms)
+        elif message.is_stored and not message.is_heard:
+            yield note(Kind.ORPHAN, None)
+    if answers and not (message.is_known or message.deliveries or message.fate or message.is_stored):
+        may_wait = history.doubts and not (evidence.is_drained or evidence.has_store)
+        yield note(Kind.NOT_RECEIVED if may_wait else Kind.NEVER_STORED, answers[0].at_ms)
+    for copy in history.select(EventName.PUBLISHED):
+        is_moved_here = copy.is_pool and message.moved_ms  # A pool answers with the id from the message's first queue.
+        if not is_moved_here and all(step.uid != copy.uid for step in (*history.sends, *answers)):
+            found = note(
+                Kind.NOT_SENT, copy.at_ms, f"publish {copy.message_id}", may_be_older=copy.is_pool or is_forgotten
+            )
+            yield found._replace(account=copy.account, queue=copy.queue, uid=copy.uid)

@@ -17,6 +17,7 @@ from __future__ import annotations
 from pyspark.sql import DataFrame
 
 from cqs.events import EventName
+from spark_jobs.checks.findings import Kind, kind_in
 from spark_jobs.checks.window import Window, is_within
 from spark_jobs.common.staging import aggregate, collect_all
 from spark_jobs.journal.tables import event_in
@@ -30,7 +31,8 @@ IS_UNRECEIVED = "is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_poo
 
 def count_signs(messages: DataFrame, queues: DataFrame, events: DataFrame, window: Window | None) -> dict[str, int]:
     """How often each sign occurs. `messages`: those of the window."""
-    unsent = f"count_if({IS_UNSENT} AND NOT is_unanswered) AS unsent"
+    is_claimed = f"exists(findings, f -> f.{kind_in(Kind.ORPHAN, Kind.NEVER_STORED)})"
+    unsent = f"count_if({IS_UNSENT} AND NOT is_unanswered OR {is_claimed}) AS unsent"
     rows = collect_all(
         messages=messages.selectExpr(unsent, f"count_if({IS_UNRECEIVED}) AS unreceived"),
         numbers=_count_untaken(events.where(is_within(window, "received_ms"))),

@@ -23,11 +23,10 @@ from typing import Any
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.events import DUPLICATE, UNMATCHED, EventName
+from cqs.events import DUPLICATE, UNMATCHED
 from cqs.topic import CopyOutcome
-from spark_jobs.checks.findings import Kind, Rule, apply_rules, kind_in
-from spark_jobs.common.staging import aggregate, collect_all, union_all, write_parquet
-from spark_jobs.journal.tables import is_event, sent_at_ms
+from spark_jobs.checks.findings import COLUMNS, Kind, kind_in
+from spark_jobs.common.staging import aggregate, collect_all, write_parquet
 
 TABLES = ("topics", "dropped_copies", "webhooks")
 _OUTCOMES = (*(outcome.value for outcome in CopyOutcome), UNMATCHED, DUPLICATE)
@@ -59,16 +58,6 @@ class Publishes:
     """`topic`, `endpoint`, the outcomes and the last failure's `reason`; most failures first."""
 
 
-def find_not_sent(publishes: DataFrame, events: DataFrame, began_ms: int) -> DataFrame:
-    """Findings: one per copy. A pool may have answered with a message that was moved there before `began_ms`: OLDER."""
-    sent = events.where(is_event(EventName.SENT, EventName.DEDUPLICATED)).select("uid", "address")
-    moved = events.where(is_event(EventName.MOVED)).selectExpr("to_uid AS uid", "message_id AS address")
-    missing = publishes.where("uid != 0").join(union_all(sent, moved), ["uid", "address"], "left_anti")
-    is_older = f"is_pool AND {sent_at_ms()} < {began_ms}"
-    told = "at_ms", "format_string('publish %s to %s', publish_id, topic)"
-    return apply_rules(missing, [Rule(Kind.NOT_SENT, f"NOT ({is_older})", *told), Rule(Kind.OLDER, is_older, *told)])
-
-
 def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_max: int) -> Publishes:
     """Also writes TABLES below `output`."""
     acknowledged = f"count(DISTINCT if(outcome != '{DUPLICATE}', publish_id, NULL)) AS acknowledged"
@@ -85,7 +74,7 @@ def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_ma
         "webhooks": webhooks.orderBy(F.expr("retried + dead_lettered + kept + dropped").desc(), "topic", "endpoint"),
         "topics": topics.orderBy(F.desc("acknowledged"), "topic"),
         "drops": drops.orderBy(F.desc("copies"), *by),
-        "not_sent": found.where(kind_in(Kind.NOT_SENT)).orderBy("at_ms", "address"),
+        "not_sent": found.where(kind_in(Kind.NOT_SENT)).select(COLUMNS).orderBy("at_ms", "address"),
     }
     rows = collect_all(**{name: table.limit(rows_max) for name, table in tables.items()})
     fields: dict[str, Any] = rows.pop("sums")[0] | rows

@@ -26,8 +26,8 @@ from spark_jobs.checks.figures import (
     with_span,
 )
 from spark_jobs.checks.findings import Kind, Totals, kind_in, select_examples
-from spark_jobs.checks.messages import CALL_COUNTS
 from spark_jobs.checks.order import ORDER_COUNTS
+from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.common import files
 from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all, write_parquet
 from spark_jobs.journal.tables import QUEUE

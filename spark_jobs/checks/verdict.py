@@ -1,29 +1,31 @@
-"""The verdict that follows from the figures, and its reasons as sentences. Runs no Spark job.
+"""The verdict that follows from the findings, and its reasons as sentences. Runs no Spark job.
 
-    violated    a guarantee was broken, whatever is missing from the journal (unless one of its lines was changed)
-    unproven    no violation is certain, but events are missing, messages were sampled, or some have not ended; or
-                missing events or a missing node (`spark_jobs.checks.missing_nodes`) may explain what was found
-    proven      the journal is complete, every acknowledged message is accounted for, and no guarantee was broken
+    violated    a finding is a violation (`spark_jobs.checks.evidence`)
+    unproven    none is, but one is undecided, or events are missing or sampled
+    proven      every acknowledged message has ended or is open, and no guarantee was broken
 
-"lost 0" is a proof, so it is never printed across a gap.
+The crash of a server leaves its own windows unproven. It changes the verdict only by the messages that it has left
+undecided.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import PurePosixPath
 
+from cqs.statement import Status
 from cqs.util.plural import counted, plural
-from spark_jobs.checks.findings import Kind, Totals
+from spark_jobs.checks.evidence import CLOCKS, MISSING_NODE
+from spark_jobs.checks.findings import Kind, Tally, Totals
 from spark_jobs.checks.publishes import Publishes
-from spark_jobs.checks.reconcile import Reconciled
-from spark_jobs.journal.integrity import CHANGED, Gap, Integrity
+from spark_jobs.journal.integrity import Gap, Integrity
 
 _FILES_NAMED = 3
 _DROPS_NAMED = 3
-_CERTAIN = {
+_TEXTS = {
     Kind.CORRUPTED: (
         "message arrived with another checksum than it was sent with",
         "messages arrived with another checksum than they were sent with",
@@ -37,8 +39,6 @@ _CERTAIN = {
         "message in the store has another checksum than it was sent with",
         "messages in the store have another checksum than they were sent with",
     ),
-}
-_CERTAIN_IF_COMPLETE = {
     Kind.UNEXPECTED: ("message was received that nobody sent", "messages were received that nobody sent"),
     Kind.HIDDEN_TOO_SHORT: (
         "delivery came while another receive held the message",
@@ -62,9 +62,6 @@ _CERTAIN_IF_COMPLETE = {
         "messages are still in the store although they ended",
     ),
 }
-_DEPEND_ON_HISTORY = {Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS}
-"""Kinds of deliveries that are wrong because of what happened before, however long ago."""
-_DEPEND_ON_CLOCKS = {Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS}
 _SIGNS = {
     "unsent": ("message that nobody sent", "messages that nobody sent"),
     "unreceived": ("message that was deleted and nobody received", "messages that were deleted and nobody received"),
@@ -73,24 +70,46 @@ _SIGNS = {
 }
 
 
-def _describe_findings(totals: Totals, texts: Mapping[Kind, tuple[str, str]], *, but: Collection[Kind]) -> list[str]:
-    """Sentences for the findings of these kinds."""
-    return [counted(totals.of(kind), *text) for kind, text in texts.items() if totals.of(kind) and kind not in but]
+_OF_THE_JOURNAL = {
+    Kind.NOT_SENT: (
+        "copy of a publish was acknowledged and not sent",
+        "copies of publishes were acknowledged and not sent",
+    ),
+    Kind.NOT_RECEIVED: ("acknowledged message is lost", "acknowledged messages are lost"),
+    Kind.PERHAPS_ENDED: (
+        "message may have ended without a record, or is lost",
+        "messages may have ended without a record, or are lost",
+    ),
+    Kind.OLDER: (
+        "message is older than the journal, which can't tell who sent it",
+        "messages are older than the journal, which can't tell who sent them",
+    ),
+    Kind.EARLIER: (
+        "message sent before the window did not end, and is not in the store: it may have been lost in the window",
+        "messages sent before the window did not end, and are not in the store: they may have been lost in the window",
+    ),
+}
 
 
-def _describe_missing_node(totals: Totals) -> str:
-    """Which absent node may explain an apparent violation, and why; "" = none."""
-    if totals.signs is None:
-        return ""
-    signs = {name: totals.signs.get(name, 0) for name in _SIGNS}
-    unsent = (totals.of(kind) for kind in (Kind.UNEXPECTED, Kind.ORPHAN, Kind.NEVER_STORED))
-    signs["unsent"] = max(signs["unsent"], *unsent)
-    seen = ", ".join(counted(count, *_SIGNS[name]) for name, count in signs.items() if count)
-    return f"a node whose journal was not given ({seen})" if seen else ""
+def _describe_tallies(tallies: Iterable[Tally], totals: Totals, publishes: Publishes | None) -> list[str]:
+    """Returns a sentence for each kind of finding and its cause."""
+    signs = ", ".join(counted(count, *_SIGNS[name]) for name, count in (totals.signs or {}).items() if count)
+    details = {MISSING_NODE: signs, CLOCKS: f"{totals.skew_ms} ms at least; see --clock-skew-ms"}
+    counts: Counter[tuple[Kind, str]] = Counter()
+    for one in tallies:
+        counts[one.kind, one.cause] += one.count
+    sentences = []
+    for (kind, cause), count in sorted(counts.items()):
+        text = counted(count, *(_TEXTS | _OF_THE_JOURNAL)[kind])
+        for first in publishes.not_sent[:1] if publishes and kind is Kind.NOT_SENT else ():
+            text += f" (first: {first['detail']}, for the queue {first['queue']})"
+        detail = f" ({details[cause]})" if details.get(cause) else ""
+        sentences.append(f"{text}: {cause}{detail} may explain it" if cause else text)
+    return sentences
 
 
-def _describe_unended(totals: Totals, waiting: int) -> tuple[str, ...]:
-    """What only the store can distinguish from a loss."""
+def describe_unended(totals: Totals, waiting: int) -> tuple[str, ...]:
+    """Describes the open messages of servers that have stopped, which only the store can tell from lost ones."""
     not_due, held = totals.of(Kind.NOT_DUE), totals.held
     held_text = f"received and never deleted, and {plural(held, 'is', 'are')} waiting again or lost"
     parts = (
@@ -103,29 +122,11 @@ def _describe_unended(totals: Totals, waiting: int) -> tuple[str, ...]:
     )
 
 
-def _describe_earlier(totals: Totals, *, has_store: bool) -> tuple[str, ...]:
-    """What may or may not belong to the window."""
-    count = totals.of(Kind.EARLIER)
-    why = (
-        f"{plural(count, 'is', 'are')} not in the store" if has_store else "may be lost, which only the store can tell"
-    )
-    text = f"{counted(count, 'message')} sent before the window did not end, and {why}: it may have been in the window"
-    return (text,) if count else ()
-
-
 def _describe_lost_to_pops(totals: Totals) -> tuple[str, ...]:
     """The price of single delivery, which changes no verdict."""
     count = totals.of(Kind.LOST_TO_POP)
     text = f"{counted(count, 'message was', 'messages were')} being popped at a fault: the cost of single delivery"
     return (text,) if count else ()
-
-
-def _describe_not_sent(totals: Totals, publishes: Publishes | None) -> list[str]:
-    if publishes is None or not publishes.not_sent:
-        return []
-    first = publishes.not_sent[0]
-    subject = counted(totals.of(Kind.NOT_SENT), "copy of a publish was", "copies of publishes were")
-    return [f"{subject} acknowledged and not sent (first: {first['detail']}, for the queue {first['queue']})"]
 
 
 def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
@@ -147,13 +148,6 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
     return counts, *drops
 
 
-def _describe_missing_events(integrity: Integrity) -> str:
-    """What may explain an apparent violation, in the window or later; "" = nothing."""
-    if integrity.gaps or integrity.after:
-        return "a line that is missing"
-    return "a message that was not recorded" if integrity.sampled > 1 else ""
-
-
 def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
     """Why nothing can be proven, whatever was found."""
     doubts: list[str] = []
@@ -167,14 +161,6 @@ def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
         unseen = totals.acknowledged * (integrity.sampled - 1)
         doubts.append(
             f"about {counted(unseen, 'message')} touched by sampling: one in {integrity.sampled} was recorded"
-        )
-    if older := totals.of(Kind.OLDER):
-        subject = counted(older, "message is", "messages are")
-        doubts.append(f"{subject} older than the journal, which can't tell who sent {plural(older, 'it', 'them')}")
-    if gone := totals.of(Kind.PERHAPS_ENDED):
-        how = "its queue may have been purged or deleted, or the store may have dropped what is old"
-        doubts.append(
-            f"{counted(gone, 'message')} may have ended without a record, or {plural(gone, 'is', 'are')} lost: {how}"
         )
     if totals.too_old:
         subject = counted(totals.too_old, "message is", "messages are")
@@ -230,49 +216,39 @@ class Verdict:
 def decide_verdict(
     totals: Totals,
     integrity: Integrity,
+    tallies: Sequence[Tally],
+    lost: int,
     *,
-    is_drained: bool,
-    store: Reconciled | None = None,
+    is_running: bool = False,
+    unended: Sequence[str] = (),
     publishes: Publishes | None = None,
 ) -> Verdict:
-    """`is_drained`: receivers ran until the queues were empty, so what was not received is lost. `store`: the result of
-    reconciling with the store; None = not reconciled."""
-    waiting = totals.of(Kind.NOT_RECEIVED)
-    lost = (store.lost if store is not None else totals.of(Kind.LOST)) + (waiting if is_drained else 0)
-    lost += totals.of(Kind.CORRUPTED) - totals.lost_twice
-    by_clocks = _DEPEND_ON_CLOCKS if totals.skew_ms else set()
-    wrong = _describe_findings(totals, _CERTAIN, but=by_clocks)
-    past = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | (set(Kind) - _DEPEND_ON_HISTORY))
-    explicable = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | _DEPEND_ON_HISTORY)
-    missing = _describe_missing_events(integrity)
-    excuse = missing or ("" if integrity.knows_servers else _describe_missing_node(totals))
-    if lost > (changed := totals.of(Kind.CORRUPTED)):
-        explicable.append(describe_loss(lost - changed, 0 if excuse else changed))
-    doubts = _list_doubts(totals, integrity) + _describe_earlier(totals, has_store=store is not None)
-    doubts += tuple(
-        f"{text}: or clocks explain it, which differ by {totals.skew_ms} ms at least (--clock-skew-ms)"
-        for text in _describe_findings(totals, _CERTAIN | _CERTAIN_IF_COMPLETE, but=set(Kind) - by_clocks)
-    )
-    if store is None:
-        doubts += _describe_unended(totals, 0 if is_drained else waiting)
-    earlier = "a line that is missing" if integrity.before else ""
-    not_sent = _describe_not_sent(totals, publishes)
-    for texts, why in ((explicable, excuse), (past, excuse or earlier), (not_sent, missing or earlier)):
-        excused = tuple(f"{text}: or {why} explains it" for text in texts if why)
-        doubts = (*doubts, *excused) if missing else (*excused, *doubts)
-        wrong += [] if why else texts
-    if any(gap.kind in CHANGED for gap in (*integrity.gaps, *integrity.before, *integrity.after)):
-        doubts = (*(f"{text}, unless a changed line says so" for text in wrong), *doubts)
-        wrong = []
-    notes = _describe_lost_to_pops(totals) + _describe_publishes(publishes)
+    """Decides on the tallies of an audit in which so many messages are `lost`. Pending findings of running servers lie
+    after the time for which it holds. `unended` are further doubts, from `describe_unended`."""
+    of = {status: [one for one in tallies if one.status is status] for status in Status}
+    gone = [one for one in of[Status.VIOLATION] if one.kind in (Kind.LOST, Kind.NOT_RECEIVED)]
+    changed = sum(one.count for one in of[Status.VIOLATION] if one.kind is Kind.CORRUPTED)
+    wrong = _describe_tallies((one for one in of[Status.VIOLATION] if one not in gone), totals, publishes)
+    wrong += [describe_loss(lost - changed, changed)] if gone else []
+    crashes = [] if of[Status.UNDECIDED] else [gap for gap in integrity.gaps if gap.is_crash]
+    doubts = [*_list_doubts(totals, replace(integrity, gaps=[gap for gap in integrity.gaps if gap not in crashes]))]
+    doubts += [*_describe_tallies(of[Status.UNDECIDED], totals, publishes), *unended]
+    notes = [*_describe_lost_to_pops(totals), *_describe_publishes(publishes)]
+    if crashes:
+        notes.append(
+            f"{_few(sorted({gap.node for gap in crashes}))} crashed: a send that went unrecorded can't be checked"
+        )
+    if pending := sum(one.count for one in of[Status.PENDING]):
+        (notes if is_running else doubts).append(
+            f"{counted(pending, 'finding is', 'findings are')} too recent to judge"
+        )
     if wrong:
-        is_told = not excuse and (lost or not doubts)
-        return Verdict(State.VIOLATED, lost if is_told else None, (*wrong, *doubts, *notes))
+        is_known = gone or not doubts or (lost and integrity.is_whole and not of[Status.UNDECIDED])
+        return Verdict(State.VIOLATED, lost if is_known else None, (*wrong, *doubts, *notes))
     if doubts:
         return Verdict(State.UNPROVEN, None, (*doubts, *notes))
-    return Verdict(
-        State.PROVEN, lost, ("the journal is complete and every acknowledged message is accounted for", *notes)
-    )
+    proof = "every recorded message" if crashes else "the journal is complete and every acknowledged message"
+    return Verdict(State.PROVEN, 0, (f"{proof} is accounted for", *notes))
 
 
 def describe_loss(gone: int, changed: int) -> str:
@@ -287,7 +263,7 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
     waiting = totals.of(Kind.NOT_RECEIVED)
     missing = waiting if is_drained else 0
     wrong = [describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
-    wrong += _describe_findings(totals, _CERTAIN | _CERTAIN_IF_COMPLETE, but=())
+    wrong += [counted(totals.of(kind), *text) for kind, text in _TEXTS.items() if totals.of(kind)]
     unended = (
         (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting"),
         (totals.held, "received and never deleted, and did not come again"),

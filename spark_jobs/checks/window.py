@@ -31,14 +31,11 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum
 
-from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
-
+from cqs.statement import Status
 from cqs.util.plural import counted
-from spark_jobs.checks.findings import Kind, Totals, kind_in
+from spark_jobs.checks.findings import Finding, Kind, Totals
 from spark_jobs.journal.integrity import Gap, Integrity
 from spark_jobs.journal.pruning import EVERYTHING, TimeRange
-from spark_jobs.journal.tables import sent_at_ms
 
 
 class _Position(Enum):
@@ -79,6 +76,9 @@ class Window:
         """Limited to the time since the journal began: nothing before that is logged, or missing."""
         return replace(self, since_ms=max(self.since_ms, min(began_ms, self.until_ms)))
 
+    def __contains__(self, time_ms: int) -> bool:
+        return self.since_ms <= time_ms <= self.until_ms
+
     def __str__(self) -> str:
         return f"from {format_utc(self.since_ms)} until {format_utc(self.until_ms)}"
 
@@ -116,19 +116,27 @@ def is_within(window: Window | None, time_ms: str = "at_ms") -> str:
     return "true" if window is None else f"{time_ms} BETWEEN {window.since_ms} AND {window.until_ms}"
 
 
-def filter_findings(found: DataFrame, window: Window) -> DataFrame:
-    """The findings that count; `is_active` says that their message has an event in the window. Messages that were sent
-    before it and are gone without one become EARLIER."""
-    sent_ms = f"if({kind_in(*_TELL_THE_SEND)}, at_ms, {sent_at_ms()})"
-    is_older, is_in_time = f"{sent_ms} < {window.since_ms}", f"{sent_ms} <= {window.until_ms}"
+def restrict_finding(found: Finding, window: Window, address_ms: int, *, is_active: bool) -> Finding | None:
+    """Returns the finding as it counts in the window, if it does. `is_active`: its message has an event in it."""
+    kind, at_ms = found.kind, found.at_ms or address_ms
+    sent_ms = at_ms if kind in _TELL_THE_SEND else address_ms
+    is_older, is_in_time = sent_ms < window.since_ms, sent_ms <= window.until_ms
+    if kind in (Kind.LOST, Kind.PERHAPS_ENDED) and is_older and not is_active:
+        if found.found_ms > window.until_ms:  # Only the store shows it, and not when it happened.
+            return found._replace(kind=Kind.EARLIER, status=Status.UNDECIDED)
+        return found if found.found_ms in window else None
     counts = (
-        f"{kind_in(*_OF_A_MESSAGE)} AND {is_within(window, sent_ms)}",
-        f"{kind_in(*_OF_ONE_HEARD_OF)} AND {is_in_time} AND (NOT {is_older} OR is_active)",
-        f"{kind_in(*_OF_A_STRANGER)} AND NOT {is_older} AND {is_within(window)}",
-        f"{kind_in(*_OF_A_DELIVERY, Kind.NOT_SENT)} AND {is_within(window)}",
-        f"{kind_in(Kind.STORED_CORRUPTED)} AND {is_in_time}",
-        f"{kind_in(Kind.STILL_STORED)} AND at_ms <= {window.until_ms}",
-        kind_in(Kind.EARLIER),
+        kind in _OF_A_MESSAGE and sent_ms in window,
+        kind in _OF_ONE_HEARD_OF and is_in_time and (is_active or not is_older),
+        kind in _OF_A_STRANGER and not is_older and at_ms in window,
+        kind in (*_OF_A_DELIVERY, Kind.NOT_SENT) and at_ms in window,
+        kind is Kind.STORED_CORRUPTED and is_in_time,
+        kind is Kind.STILL_STORED and at_ms <= window.until_ms,
+        kind is Kind.EARLIER,
     )
-    is_earlier = f"{kind_in(Kind.LOST, Kind.PERHAPS_ENDED)} AND {is_older} AND NOT is_active"
-    return found.withColumn("kind", F.expr(f"if({is_earlier}, '{Kind.EARLIER}', kind)")).where(" OR ".join(counts))
+    return found if any(counts) else None
+
+
+def format_exactly(ms: int) -> str:
+    """Formats a time for a finding's detail: 2026-09-21 22:40:00.250 UTC."""
+    return format_utc(ms).replace("T", " ").replace("Z", f".{ms % 1_000:03} UTC")

@@ -12,36 +12,29 @@ from spark_jobs.audit import Audit, Rules
 from spark_jobs.checks import deliveries
 from spark_jobs.checks.fifo import check_timeline
 from spark_jobs.checks.figures import LABELS, with_span
-from spark_jobs.checks.findings import COLUMNS, Kind, Rule, apply_rules
-from spark_jobs.checks.loss import CORRUPTED, IS_WAITING, not_received
+from spark_jobs.checks.findings import COLUMNS, Kind
 from spark_jobs.checks.order import count_order
 from spark_jobs.checks.tables import Tables
 from spark_jobs.checks.verdict import decide_clients_verdict
 from spark_jobs.clients import tables
+from spark_jobs.clients.rules import HIDDEN_TOO_SHORT, OF_MESSAGES, REASON, RESURRECTED, apply_rules
 from spark_jobs.clients.tables import IS_UNANSWERED, SCOPE
 from spark_jobs.common import files
 from spark_jobs.common.staging import aggregate, materialize, partition_by, union_all, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.tables import QUEUE
 
-_RULES = [
-    deliveries.DUPLICATE,
-    CORRUPTED,
-    Rule(Kind.SENT_AGAIN, "copy > 0", "sent_ms"),
-    Rule(Kind.UNEXPECTED, "tries IS NULL AND deliveries > 0", "first_received_ms"),
-    *not_received(IS_WAITING),
-]
 
-
-def audit_clients(observations: DataFrame, output: str, rules: Rules) -> Audit:
-    """Writes Parquet to `output`, and judges. Of the rules, `is_drained`, `skew_ms` and `bucket_ms` apply."""
+def audit_clients(observations: DataFrame, output: str, rules: Rules, explained: DataFrame | None = None) -> Audit:
+    """Writes Parquet to `output`, and judges. Of the rules, `is_drained`, `skew_ms` and `bucket_ms` apply. `explained`
+    has the `message_id` of those whose early delivery the journal explains by a fault."""
     try:
-        return _audit_calls(tables.select_calls(observations, rules.skew_ms), output, rules)
+        return _audit_calls(tables.select_calls(observations, rules.skew_ms), output, rules, explained)
     finally:
         files.remove(f"{output}/stage")
 
 
-def _audit_calls(calls: DataFrame, output: str, rules: Rules) -> Audit:
+def _audit_calls(calls: DataFrame, output: str, rules: Rules, explained: DataFrame | None) -> Audit:
     stage = f"{output}/stage"
     sends = materialize(tables.summarize_sends(calls), f"{stage}/sends")
     steps = materialize(tables.select_steps(calls, sends), f"{stage}/steps")
@@ -51,10 +44,13 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules) -> Audit:
     transitions = materialize(tables.build_transitions(steps), f"{stage}/transitions")
     places = materialize(tables.find_places(lifecycles), f"{stage}/places")
     fifo = check_timeline(tables.build_timeline(lifecycles, steps, transitions, places), 2_000 * rules.skew_ms)
+    unexplained = _exclude_outages(transitions, calls)
+    if explained is not None:
+        unexplained = unexplained.join(steps.join(explained, "message_id", "left_semi"), "address", "left_anti")
     found = union_all(
-        apply_rules(_with_due_time(lifecycles, calls), _RULES),
-        apply_rules(transitions, [deliveries.resurrected()]),
-        apply_rules(_exclude_outages(transitions, calls), [deliveries.hidden_too_short()]),
+        apply_rules(_with_due_time(lifecycles, calls), OF_MESSAGES),
+        apply_rules(transitions, [RESURRECTED]),
+        apply_rules(unexplained, [HIDDEN_TOO_SHORT]),
         fifo.withColumn("at_ms", F.expr("at_ms DIV 1000")).select(COLUMNS),
     )
     called = aggregate(
@@ -65,7 +61,7 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules) -> Audit:
     )
     figures = Tables(
         lifecycles.selectExpr("*", "true AS is_heard", "false AS is_passed", "false AS is_pool"),
-        deliveries.with_reason(transitions),
+        transitions.selectExpr("*", REASON),
         write_parquet(found, f"{output}/findings"),
         [_count_orders(places, rules.bucket_ms), called],
         lost_kinds=[Kind.NOT_RECEIVED] * rules.is_drained,

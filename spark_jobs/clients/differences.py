@@ -11,7 +11,8 @@ from pyspark.sql import functions as F
 
 from cqs.util.plural import counted
 from spark_jobs.audit import Audit
-from spark_jobs.checks.findings import Kind, Rule, apply_rules, select_examples
+from spark_jobs.checks.findings import Kind, select_examples
+from spark_jobs.clients.rules import Rule, apply_rules
 from spark_jobs.clients.tables import IS_UNANSWERED
 from spark_jobs.common.staging import collect_all, write_parquet
 from spark_jobs.views import Differences

@@ -195,7 +195,7 @@ def _add_places(table: pa.Table, kept: Sequence[str]) -> pa.Table:
 
 
 def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFrame, places: DataFrame) -> DataFrame:
-    """As `spark_jobs.checks.fifo.build_timeline`, with times in µs, and the places in a group for sequence numbers.
+    """As `spark_jobs.checks.fifo.select_timeline`, with times in µs, and the places in a group for sequence numbers.
     Excluded are messages that were never received, deliveries after a delete, and those whose lease may have ended
     before they arrived."""
     sent = lifecycles.selectExpr("address", f"'{EventName.SENT}' AS event", "sent_us AS time_ms")
@@ -219,4 +219,4 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
     messages = lifecycles.where("is_fifo").select(*QUEUE, "tenant", "run", "address").join(sequences, "address")
     constant = {name: F.lit(0) for name in ("generation", "at_ms", "number")}
     line = union_all(sent, deleted, moved, delivered).join(messages, "address")
-    return line.withColumns(constant | {"is_new": F.lit(True), "is_send": F.col("event") == EventName.SENT.value})
+    return line.withColumns(constant | {"is_send": F.col("event") == EventName.SENT.value})

@@ -6,10 +6,8 @@ import argparse
 import atexit
 import fcntl
 import math
-import os
 import re
-from collections.abc import Iterable, Sequence
-from itertools import takewhile
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
 from urllib.parse import urlsplit
@@ -17,7 +15,7 @@ from urllib.parse import urlsplit
 from cqs.util import conninfo
 from spark_jobs.common.errors import JobError, NoJournal
 from spark_jobs.common.failures import SPARK_FAILURES
-from spark_jobs.common.files import is_url, local_folder, local_journal
+from spark_jobs.common.files import local_folder, local_journal
 from spark_jobs.common.session import qualify
 
 SPEED_MIN = 0.001
@@ -146,34 +144,6 @@ def check_journal_dirs(folders: Iterable[str]) -> None:
 def escape_glob(path: str) -> str:
     """The path, escaped for Spark's readers, which would treat these characters as a pattern."""
     return re.sub(_PATTERN, r"\\\g<0>", path)
-
-
-def _resolve_path(folder: str, special: str) -> str:
-    """The directory's path, without links unless one avoids special characters: of n new files whose paths have some, a
-    stream reads each n times, escaped or not. Raises JobError."""
-    for place in (os.path.realpath(folder), os.path.abspath(folder)):
-        if not re.search(special, place):
-            return place
-    raise JobError(
-        f"{folder} has a path that a stream can't read, with one of \\ [ ] {{ }} * ? (or a colon, when several "
-        "directories are named): name a link to it instead, made by ln -s."
-    )
-
-
-def build_glob(folders: Sequence[str]) -> str:
-    """One pattern that matches all the directories, because a stream has one path. Raises JobError when they have
-    nothing in common, or a name that a stream can't read."""
-    special = _PATTERN if len({os.path.realpath(folder) for folder in folders}) == 1 else rf"{_PATTERN}|:"
-    places = sorted({folder if is_url(folder) else _resolve_path(folder, special) for folder in folders})
-    if len(places) == 1:
-        return places[0]
-    steps = [place.split("/") for place in places]
-    same = [names[0] for names in takewhile(lambda names: len(set(names)) == 1, zip(*steps, strict=False))]
-    if len(same) < (3 if "://" in places[0] else 1):
-        raise JobError(f"{', '.join(places)} are on different file systems: start one stream for each.")
-    shared = min(len(same), *(len(names) - 1 for names in steps))
-    rest = ",".join("/".join(names[shared:]).replace(",", r"\,") for names in steps)
-    return f"{'/'.join(same[:shared])}/{{{rest}}}"
 
 
 def lock_output(folder: str) -> Path:

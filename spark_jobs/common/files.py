@@ -13,7 +13,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -21,6 +21,7 @@ from py4j.protocol import Py4JJavaError
 from pyspark import SparkContext
 from pyspark.errors import PySparkException
 
+from cqs.journal.archive import Entry
 from cqs.util import system
 from spark_jobs.common.errors import JobError
 
@@ -90,6 +91,25 @@ def find(folder: str, pattern: str) -> list[str]:
         return sorted(status.getPath().toString() for status in files.globStatus(place) or ())
 
 
+def list_files(folder: str, pattern: str) -> list[Entry]:
+    """Lists what `find` finds, by URL, with sizes and times."""
+    found = []
+    if local := local_journal(folder):
+        for path in local.resolve().glob(pattern):
+            with suppress(FileNotFoundError):
+                status = path.stat()
+                found.append(Entry(f"file:{path}", status.st_size, status.st_mtime_ns // 1_000_000))
+        return sorted(found)
+    with _hadoop(join(folder, pattern)) as (files, place):
+        listed = files.globStatus(place) or ()
+        return sorted(Entry(one.getPath().toString(), one.getLen(), one.getModificationTime()) for one in listed)
+
+
+def to_url(path: str) -> str:
+    """Returns the one name by which the driver and the executors know the path."""
+    return f"file:{local.resolve()}" if (local := local_path(path)) else path
+
+
 def open_file(path: str) -> BinaryIO:
     """The file, for reading and seeking."""
     return local.open("rb") if (local := local_path(path)) else io.BufferedReader(_HadoopFile(path))
@@ -124,15 +144,29 @@ def write(path: str, content: bytes) -> None:
             raise JobError(f"{path} can't be replaced.")
 
 
-def remove(path: str) -> None:
-    """Removes the file, or the directory with all in it, if there is one."""
-    if (local := local_path(path)) is None:
-        with _hadoop(path) as (files, place):
-            files.delete(place, True)
-    elif local.is_dir():
-        shutil.rmtree(local, ignore_errors=True)
-    elif local.exists():
-        local.unlink(missing_ok=True)
+def remove(*paths: str) -> None:
+    """Removes each file, or directory with all in it, if there is one."""
+    for path in paths:
+        if (local := local_path(path)) is None:
+            with _hadoop(path) as (files, place):
+                files.delete(place, True)
+        elif local.is_dir():
+            shutil.rmtree(local, ignore_errors=True)
+        elif local.exists():
+            local.unlink(missing_ok=True)
+
+
+def move(source: str, target: str) -> None:
+    """Renames a file or directory within its file system, and creates the target's parent."""
+    if (old := local_path(source)) and (new := local_path(target)):
+        new.parent.mkdir(parents=True, exist_ok=True)
+        old.replace(new)
+        return
+    with _hadoop(source) as (files, old_place), _hadoop(target) as (_, place):
+        files.mkdirs(place.getParent())
+        files.delete(place, False)  # A bucket renames by copying, which may have been interrupted.
+        if not files.rename(old_place, place):
+            raise JobError(f"{source} can't be moved to {target}.")
 
 
 class _HadoopFile(io.RawIOBase):

@@ -42,7 +42,7 @@ JAVA_OPTIONS = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
 REQUIRED = {"spark.sql.constraintPropagation.enabled": "false", "spark.sql.parquet.columnarReaderBatchSize": "128"}
 """Settings of any session. With Spark's defaults the heap fills: the constraints that it infers multiply with each
-derived column, and a batch has 4,096 rows, of which each may be a line with thousands of events."""
+derived column, and a batch has 4,096 rows, of which each may be a message with thousands of steps."""
 SMALL = {
     JAVA_OPTIONS: "-XX:+UseParallelGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=256m"
     " -XX:MaxJavaStackTraceDepth=32",
@@ -63,6 +63,8 @@ RDD, prints each plan for a UI that is off, and gives each stream a class loader
 
 PARTITIONS = "spark.sql.shuffle.partitions"
 LARGE = {
+    "spark.sql.ui.explainMode": "simple",
+    "spark.sql.maxPlanStringLength": "1024",
     "spark.sql.adaptive.enabled": "false",
     "spark.sql.autoBroadcastJoinThreshold": "-1",
     "spark.sql.execution.useObjectHashAggregateExec": "false",
@@ -73,6 +75,8 @@ shuffle. Rows are collected by sorting, which Spark would otherwise do twice aft
 SMALL_BYTES_MAX = 4_000_000
 """Compressed journals below this size have at most a few 100,000 lines, and are read before Spark's compilers
 finish."""
+QUICK_BYTES_MAX = 40_000_000
+"""Below this size, the JVM's second compiler costs more than it saves."""
 PARTITION_BYTES = 4_000_000
 """Compressed journal bytes (a few 100,000 lines) per shuffle partition: some 50 MB in a task."""
 STEPS_A_PARTITION = 300_000
@@ -82,12 +86,19 @@ def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]
     """SMALL if these local directories hold little that was written since then (by the clock of `os.stat`); otherwise a
     number of shuffle partitions that fits the data. Nothing on a cluster."""
     here = [path for folder in folders if (path := local_journal(folder))]
-    if is_submitted() or len(here) < len(folders):
+    if len(here) < len(folders):
         return {}
-    held = sum(_bytes_of(path, since_s) for folder in here for path in folder.glob("*.jsonl*"))
+    return settings_for_size(sum(_bytes_of(path, since_s) for folder in here for path in folder.glob("*.jsonl*")))
+
+
+def settings_for_size(held: int) -> dict[str, str]:
+    """Chooses the settings for so many bytes of journal files."""
+    if is_submitted():
+        return {}
     if held < SMALL_BYTES_MAX:
         return dict(SMALL)
-    return LARGE | {PARTITIONS: str(max(4, held // PARTITION_BYTES))}
+    quick = {JAVA_OPTIONS: SMALL[JAVA_OPTIONS]} if held < QUICK_BYTES_MAX else {}
+    return LARGE | quick | {PARTITIONS: str(max(4, held // PARTITION_BYTES))}
 
 
 def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> None:

@@ -7,26 +7,67 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from functools import reduce
 from typing import Any
 
+import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
+from pyspark.sql.pandas.types import from_arrow_schema, to_arrow_schema
 from pyspark.sql.types import StructType
 
+from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.session import IS_SPARK_3
 
-_PLAIN = ("address", "md5", "first_place", "sequence", "index")
+_OPTIONS = {"compression": "zstd"} | {
+    f"parquet.enable.dictionary#{name}": "false"
+    for name in ("address", "message_id", "md5", "first_place", "sequence", "index", "number", "receive_number")
+}
+TIME_MS_MAX = (1 << 42) - 1
+"""The latest time that an address can hold. A damaged line may have any number for a time."""
 
 
 def write_parquet(rows: DataFrame, path: str) -> DataFrame:
-    """The same rows, read from `path`."""
-    writer = rows.write.mode("overwrite")
-    for name in _PLAIN:
-        writer = writer.option(f"parquet.enable.dictionary#{name}", "false")
-    writer.parquet(path)
-    return coalesce_if_small(rows.sparkSession.read.schema(rows.schema).parquet(escape_glob(path)))
+    """Replaces the table at `path` by the rows, and returns them as read from there."""
+    rows.write.options(**_OPTIONS).parquet(path, "overwrite")
+    return read_parquet(rows.sparkSession, rows.schema, path)
+
+
+def write_hours(rows: DataFrame, path: str, hour: str) -> None:
+    """Appends the rows to a table with a partition for each value of the SQL expression `hour`."""
+    rows.selectExpr("*", f"{hour} AS hour").write.options(**_OPTIONS).parquet(path, "append", "hour")
+
+
+def read_parquet(spark: SparkSession, schema: str | StructType, *paths: str, with_file: bool = False) -> DataFrame:
+    """Reads the files below those of the paths that exist. `file` is the last three names in the path of a row's."""
+    there = [escape_glob(path) for path in paths if files.exists(path)]
+    rows = spark.read.schema(schema).parquet(*there, recursiveFileLookup=True)
+    return coalesce_if_small(
+        rows.selectExpr("*", "substring_index(_metadata.file_path, '/', -3) AS file") if with_file else rows
+    )
+
+
+def timestamp_of(time_ms: str) -> str:
+    """Converts a time in ms to a timestamp, as SQL."""
+    return f"timestamp_millis(if({time_ms} NOT BETWEEN 0 AND {TIME_MS_MAX}, 0, {time_ms}))"
+
+
+def hour_of(time_ms: str) -> str:
+    """Names the partition of a time in ms, as SQL, whatever the session's time zone."""
+    day = f"date_from_unix_date(int({time_ms} DIV 86400000))"
+    return f"concat({day}, '-', lpad({time_ms} DIV 3600000 % 24, 2, '0'))"
+
+
+def name_hour(time_ms: int) -> str:
+    """Names the same partition: 2026-01-31-12, in UTC."""
+    return f"{datetime.fromtimestamp(max(time_ms, 0) // 1_000, UTC):%Y-%m-%d-%H}"
+
+
+def to_spark(schema: pa.Schema) -> StructType:
+    """Converts the schema."""
+    return from_arrow_schema(schema)
 
 
 def materialize(rows: DataFrame, path: str) -> DataFrame:
@@ -73,8 +114,6 @@ def local_frame(spark: SparkSession, rows: Iterable[tuple[Any, ...]], schema: st
     `createDataFrame`, and what follows from there being none is left out of the plan. Not so on Spark 3."""
     if IS_SPARK_3:
         return coalesce_if_small(spark.createDataFrame(list(rows), schema))
-    import pyarrow as pa
-    from pyspark.sql.pandas.types import to_arrow_schema
 
     fields = StructType.fromDDL(schema) if isinstance(schema, str) else schema
     assert isinstance(fields, StructType)

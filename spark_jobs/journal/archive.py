@@ -1,41 +1,32 @@
-"""Finds and copies the files of a `journal_url` (`cqs.journal.archive`).
-
-The driver copies the files that a job needs into the job's output, so Spark needs no client for S3.
-"""
+"""Finds the files of a `journal_url` (`cqs.journal.archive`), by its own name or by any URL that Hadoop serves."""
 
 from __future__ import annotations
 
+import sys
 import tempfile
-from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cqs.journal.archive import Archive, open_archive
+from cqs.journal.archive import Archive, Entry, open_archive
 from spark_jobs.common import files
-from spark_jobs.common.errors import JobError
+from spark_jobs.common.errors import JobError, NoJournal
 from spark_jobs.common.session import is_submitted
 
 INCOMING = "cqs-audit-copies"
-"""The folder of the copies, in a job's output. It is removed, so it has a name that no user's folder has."""
+"""A folder for intermediate files, in a job's output. It is removed, so it has a name that no user's folder has."""
 _DAY = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]"
-_COPIERS = ThreadPoolExecutor(8, "copier")
-"""Kept, since each thread that writes to a URL gets a connection to the JVM."""
 
 
 def is_archive(folder: str) -> bool:
     """Whether it is a `journal_url`, rather than a folder with journal files directly in it. Some clusters serve such
-    folders at `s3://` through Hadoop. Raises JobError for an archive that only Hadoop could reach."""
+    folders at `s3://` through Hadoop."""
     if folder.startswith("s3://"):
         with suppress(JobError):
             return not (is_submitted() and has_journal_files(folder))
         return True
-    if not files.find(folder, f"{_DAY}/[0-2][0-9]") or has_journal_files(folder):
-        return False
-    if files.local_journal(folder) is None:
-        raise JobError(f"{folder} is a journal_url: name it as the servers do, by s3:// or as a directory.")
-    return True
+    return bool(files.find(folder, _DAY)) and not has_journal_files(folder)
 
 
 def has_journal_files(folder: str) -> bool:
@@ -44,14 +35,18 @@ def has_journal_files(folder: str) -> bool:
 
 
 def connect(url: str) -> Archive:
-    """Makes no request. Raises JobError."""
+    """Opens the archive, without a request. Raises JobError."""
+    if files.needs_spark(url) and not url.startswith("s3://"):
+        return _HadoopArchive(url)
     try:
-        return open_archive(str(files.local_path(url) or url))
+        archive = open_archive(str(files.local_path(url) or url))
     except OSError as error:
-        raise JobError(describe_unreadable(url, error)) from error
+        raise NoJournal(describe_unreadable(url, error)) from error
+    sys.stderr.writelines(f"audit: {warning}\n" for warning in archive.warnings)
+    return archive
 
 
-def describe_unreadable(url: str, error: OSError) -> str:
+def describe_unreadable(url: str, error: Exception) -> str:
     return f"{url} can't be read: {error}."
 
 
@@ -72,7 +67,7 @@ def find_first_hour_ms(archive: Archive) -> int | None:
             return hour_ms
         stray = entry.key
     if stray:
-        raise JobError(f"{stray} is not in a folder YYYY-MM-DD/HH: name exactly the servers' journal_url.")
+        raise NoJournal(f"{stray} is not in a folder YYYY-MM-DD/HH: name exactly the servers' journal_url.")
     return None
 
 
@@ -83,28 +78,20 @@ def read_file(archive: Archive, key: str) -> bytes:
         return Path(folder, "file").read_bytes()
 
 
-def locate_copy(folder: str, key: str) -> str:
-    """Where `copy_files` puts the file. All uploads of a file have the same content, and share one copy."""
-    return files.join(folder, key.rpartition("/")[2])
+class _HadoopArchive(Archive):
+    """An archive that is only read, through Hadoop. Its calls raise JobError."""
 
+    def __init__(self, url: str) -> None:
+        self._url = url
 
-def copy_files(archive: Archive, keys: Iterable[str], folder: str) -> None:
-    """Copies them into the folder. Raises OSError at the first failure, and JobError."""
-    failures: list[OSError] = []
+    def fetch(self, key: str, target: Path) -> None:
+        target.write_bytes(files.read(files.join(self._url, key)))
 
-    def copy(target: str, key: str) -> None:
-        if failures:
-            return
-        try:
-            if local := files.local_path(target):
-                local.parent.mkdir(parents=True, exist_ok=True)
-                archive.fetch(key, local)
-            else:
-                files.write(target, read_file(archive, key))
-        except OSError as error:
-            failures.append(error)
+    def _write(self, key: str, data: bytes) -> None:
+        raise PermissionError("an audit only reads the journal")
 
-    sources = {locate_copy(folder, key): key for key in keys}
-    list(_COPIERS.map(copy, sources, sources.values()))
-    if failures:
-        raise failures[0]
+    def _list(self, folder: str) -> Iterator[Entry]:
+        hours = (hour for day in files.find(self._url, _DAY) for hour in files.find(day, "[0-2][0-9]"))
+        for hour in [files.join(self._url, folder)] if folder else hours:
+            for entry in files.list_files(hour, "*.jsonl.gz"):
+                yield entry._replace(key="/".join(entry.key.split("/")[-3:]))

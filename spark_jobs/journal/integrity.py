@@ -16,6 +16,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from cqs.events import VERSION
+from cqs.faults import Fault
 from cqs.runs import Run, decode_runs, encode_runs, keep_latest
 from spark_jobs.journal.runs import Incarnation, Place, match_runs
 
@@ -32,8 +34,12 @@ class GapKind(StrEnum):
     DAMAGED = "checksum differs"
     TORN = "damaged file"
     UNREADABLE = "unreadable file"
+    TOO_LATE = "a file came after its messages were forgotten"
 
 
+NEVER_MS = 1 << 62
+CRASH_MS_MAX = 300_000
+"""A server that dies with its disk loses its open file. If more time than this is missing, so are finished files."""
 CHANGED = {GapKind.DAMAGED, GapKind.TORN}
 """What was read there may differ from what was written."""
 
@@ -49,6 +55,8 @@ class Gap:
     lines: int | None
     from_ms: int | None
     until_ms: int | None
+    is_crash: bool = False
+    """Only the last moments of a server that died are missing."""
 
 
 def _earlier_first(from_ms: int | None, until_ms: int | None) -> tuple[int | None, int | None]:
@@ -100,6 +108,16 @@ class FileSummary:
     """What it says of the runs of all servers (`cqs.runs`)."""
     forgotten_ms: int = 0
     """`condense` has dropped the summaries of what ended before this time without a gap."""
+    active_ms: int = 0
+    """The time of its latest event of a queue, other than an empty receive; 0 = none."""
+    faults: tuple[Fault, ...] = ()
+    version: int = VERSION
+    """Another one, if a bad line claims it."""
+
+    def overlaps(self, other: FileSummary) -> bool:
+        """Whether both have numbers of one incarnation in common."""
+        is_same = self.node != "" and (self.node, self.incarnation) == (other.node, other.incarnation)
+        return is_same and self.first <= other.last and other.first <= self.last
 
     @property
     def is_closed(self) -> bool:
@@ -162,7 +180,7 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
     paths = Counter(path for group in by_incarnation.values() for path in {file.path for file in group})
     joined = {path for path, count in paths.items() if count > 1}
     unreadable = by_incarnation.pop(("", ""), [])
-    gaps = [_gap(GapKind.UNREADABLE, file, None, None, file.last_ms or None) for file in unreadable]
+    gaps = [_gap(GapKind.UNREADABLE, file, None, file.first_ms or None, file.last_ms or None) for file in unreadable]
     runs = _collect_runs(files)
     matched = _match(files, runs)
     kept: list[FileSummary] = []
@@ -375,10 +393,12 @@ def _gaps(files: Sequence[FileSummary], followed_ms: int | None, run: Run | None
     until_ms = followed_ms if followed_ms is not None and followed_ms >= from_ms else None
     if all(file.is_torn for file in ends):
         return found
+    has_died = until_ms is not None and not (run and run.is_stopped)
     if not any(file.is_closed for file in ends):
-        found.append(_gap(GapKind.NO_END, end, None, from_ms, until_ms))
+        found.append(replace(_gap(GapKind.NO_END, end, None, from_ms, until_ms), is_crash=has_died))
     elif not any(file.is_last for file in ends) and (followed_ms is not None or not is_running):
-        found.append(_gap(GapKind.NO_LAST, end, None, from_ms, until_ms))
+        is_crash = has_died and run is not None and run.ended_ms - from_ms <= CRASH_MS_MAX
+        found.append(replace(_gap(GapKind.NO_LAST, end, None, from_ms, until_ms), is_crash=is_crash))
     return found
 
 

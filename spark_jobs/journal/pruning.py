@@ -14,16 +14,11 @@ Sampling and clock skew in files that are not read go unnoticed.
 
 from __future__ import annotations
 
-import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any
-from urllib.parse import unquote
-
-from pyspark.sql import SparkSession
 
 from spark_jobs.journal.integrity import FileSummary
 
@@ -68,11 +63,9 @@ EVERYTHING = TimeRange()
 
 @dataclass(frozen=True, slots=True)
 class SkippedFiles:
-    """`paths` need not be read. They are all journal files between the first and last path of each of `spans`. `firsts`
-    and `lasts` are those that are read next to them."""
+    """`paths` need not be read. `firsts` and `lasts` are those that are read next to them."""
 
     paths: frozenset[str] = frozenset()
-    spans: Sequence[tuple[str, str]] = ()
     firsts: frozenset[str] = field(default=frozenset())
     lasts: frozenset[str] = field(default=frozenset())
 
@@ -105,7 +98,7 @@ def prune_files(modified: Mapping[str, int], reach: TimeRange) -> SkippedFiles:
         firsts |= {group[first]} if 0 < first < len(group) else set()
         lasts |= {group[last - 1]} if first < last < len(group) else set()
     paths = frozenset(path for span in spans for path in span)
-    return SkippedFiles(paths, [(span[0], span[-1]) for span in spans], frozenset(firsts), frozenset(lasts))
+    return SkippedFiles(paths, frozenset(firsts), frozenset(lasts))
 
 
 def _needed(begun_ms: int, modified: Sequence[int], reach: TimeRange, *, is_followed: bool) -> tuple[int, int]:
@@ -127,23 +120,3 @@ def _ms_of(start: str) -> int | None:
         return int(datetime.strptime(start[:-3], "%Y%m%dT%H%M%S").replace(tzinfo=UTC).timestamp()) * 1_000
     except ValueError:
         return None
-
-
-def modified_ms(spark: SparkSession, paths: Iterable[str]) -> dict[str, int]:
-    """When these files were last modified; without those that are gone."""
-    found: dict[str, int] = {}
-    for path in paths:
-        try:
-            found[path] = _modified_ms(spark, path)
-        except OSError:
-            continue
-    return found
-
-
-def _modified_ms(spark: SparkSession, path: str) -> int:
-    if path.startswith("file:"):
-        return os.stat(unquote(path.removeprefix("file:"))).st_mtime_ns // 1_000_000
-    jvm: Any = spark.sparkContext._jvm
-    place = jvm.org.apache.hadoop.fs.Path(jvm.java.net.URI(path))
-    system = place.getFileSystem(spark.sparkContext._jsc.hadoopConfiguration())
-    return int(system.getFileStatus(place).getModificationTime())

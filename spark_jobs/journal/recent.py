@@ -22,7 +22,7 @@ from functools import cache, partial
 from typing import Any
 
 from cqs.events import EventName
-from cqs.journal.archive import HOUR_MS, Archive
+from cqs.journal.archive import HOUR_MS, Archive, Entry
 from spark_jobs.journal.archive import find_first_hour_ms, parse_hour_ms, read_file
 from spark_jobs.journal.files import RECORDER_EVENTS
 from spark_jobs.journal.pruning import TimeRange
@@ -37,15 +37,15 @@ FIRST_UPLOAD_S = 45
 _POLL_S = 2
 
 
-def list_keys(archive: Archive, reach: TimeRange, now_ms: int) -> list[str]:
+def list_uploads(archive: Archive, reach: TimeRange, now_ms: int) -> list[Entry]:
     """The files that may have events of that time. A server names the hour by the clock of its events, so no file has
     events after its hour. Raises OSError, JobError."""
     if (first_ms := find_first_hour_ms(archive)) is None:
         return []
     if not reach.from_ms:
-        return [entry.key for entry in archive.list_all() if parse_hour_ms(entry.key) is not None]
+        return [entry for entry in archive.list_all() if parse_hour_ms(entry.key) is not None]
     from_ms = max(first_ms, reach.from_ms - reach.skew_ms - MARGIN_MS)
-    return [entry.key for entry in archive.list_hours(from_ms, int(min(now_ms + HOUR_MS, reach.files_until_ms)))]
+    return list(archive.list_hours(from_ms, int(min(now_ms + HOUR_MS, reach.files_until_ms))))
 
 
 def find_oldest_ms(archive: Archive, at_ms: int) -> int:

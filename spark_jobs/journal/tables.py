@@ -5,45 +5,33 @@ The schema is derived from `cqs.events.Line`, so that writer and reader can't di
 
 from __future__ import annotations
 
+from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
+
 import msgspec
-from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F
-from pyspark.sql.types import (
-    ArrayType,
-    BooleanType,
-    DataType,
-    LongType,
-    MapType,
-    StringType,
-    StructField,
-    StructType,
-)
+import pyarrow as pa
+from pyspark.sql import DataFrame
 
 from cqs.events import COLUMNS, EventName, Line
-from spark_jobs.common.staging import union_all
-
-CORRUPT = "_corrupt"
-_TYPES: dict[object, DataType] = {
-    str: StringType(),
-    EventName: StringType(),
-    int: LongType(),
-    bool: BooleanType(),
-    dict[str, int]: MapType(StringType(), LongType()),
-}
-DEFAULTS: dict[str, float | int | str | bool] = {
-    field.name: field.default for field in msgspec.structs.fields(Line) if field.default is not msgspec.NODEFAULT
-}
-"""The meaning of an omitted field; `counts` has no default."""
-
-_FIELD_TYPES = {field.name: _TYPES[field.type] for field in msgspec.structs.fields(Line)}
-REQUIRED = [field.name for field in msgspec.structs.fields(Line) if field.required]
-EVENT_NAMES = [name.value for name in EventName]
+from spark_jobs.common.staging import to_spark, union_all
 
 
-def text_schema() -> StructType:
-    """Every field of a line of text, in columns, and CORRUPT for an invalid line."""
-    columns = [StructField(name, ArrayType(kind) if name in COLUMNS else kind) for name, kind in _FIELD_TYPES.items()]
-    return StructType([*columns, StructField(CORRUPT, StringType())])
+def to_arrow(fields: type | dict[str, Any]) -> pa.Schema:
+    """Derives a schema from the annotations of a class, or from types by name."""
+
+    def convert(kind: Any) -> pa.DataType:
+        inner = next(iter(get_args(kind)), kind)
+        if get_origin(kind) is list:
+            return pa.list_(pa.struct(to_arrow(inner)))
+        return {int: pa.int64(), bool: pa.bool_()}.get(inner, pa.string())
+
+    hints = fields if isinstance(fields, dict) else get_type_hints(fields)
+    return pa.schema({name: convert(kind) for name, kind in hints.items()})
+
+
+_FIELDS = [field for field in msgspec.structs.fields(Line) if field.name in ("event", "node", "incarnation", *COLUMNS)]
+EVENTS = to_arrow({field.name: field.type for field in _FIELDS} | {"path": str})
+DEFAULTS: dict[str, Any] = {field.name: field.default for field in _FIELDS if not field.required}
+"""The meaning of an omitted field, which is null in the table of events."""
 
 
 ARRIVED = "arrived"
@@ -51,12 +39,56 @@ ARRIVED = "arrived"
 STORED = "stored"
 """The step that says that the store has the message."""
 QUEUE = ["account", "queue", "uid"]
-_STEP_COLUMNS = [
-    *("address", "event", "node", "incarnation", "number", "at_ms", *QUEUE, "generation", "is_fifo", "tenant"),
-    *("sequence", "md5", "message_id", "visible_ms", "begun_ms", "run", "sender", "index", "call", "receive_number"),
-    *("received_ms", "hidden_until_ms", "is_pool", "is_pop", "is_single_delivery", "shard", "count", "oldest_ms"),
-]
-STEPS = StructType([StructField(name, _FIELD_TYPES[name]) for name in _STEP_COLUMNS])
+
+
+class Step(NamedTuple):
+    """An event, with those fields of `cqs.events.Line` that the rules need."""
+
+    address: str = ""
+    event: str = ""
+    node: str = ""
+    incarnation: str = ""
+    number: int = 0
+    at_ms: int = 0
+    account: str = ""
+    queue: str = ""
+    uid: int = 0
+    generation: int = 0
+    is_fifo: bool = False
+    tenant: str = ""
+    sequence: int = 0
+    md5: str = ""
+    message_id: str = ""
+    visible_ms: int = 0
+    begun_ms: int = 0
+    run: str = ""
+    sender: str = ""
+    index: int = -1  # type: ignore[assignment]
+    call: int = 0
+    receive_number: int = 0
+    received_ms: int = 0
+    hidden_until_ms: int = 0
+    is_pool: bool = False
+    is_pop: bool = False
+    is_single_delivery: bool = False
+    shard: int = 0
+    count: int = 0  # type: ignore[assignment]
+    oldest_ms: int = 0
+
+    @property
+    def time_ms(self) -> int:
+        """When it happened: see TIME_MS."""
+        if self.event == EventName.HIDDEN:
+            return max(min(self.at_ms, self.hidden_until_ms), self.received_ms)
+        return self.received_ms if self.event in RECEIVES else self.at_ms
+
+
+STEPS = to_spark(to_arrow(Step))
+RECEIVES = frozenset({EventName.RECEIVED, EventName.FROM_STORE})
+SENDS = frozenset({EventName.SENT, ARRIVED})
+ENDS = frozenset({EventName.DELETED, EventName.MOVED, EventName.EXPIRED})
+CHANGES = SENDS | RECEIVES | ENDS | {EventName.HIDDEN}
+"""The steps that are known to have changed their message."""
 
 
 def event_in(*names: EventName | str) -> str:
@@ -64,19 +96,9 @@ def event_in(*names: EventName | str) -> str:
     return f"event IN ({', '.join(repr(str(name)) for name in names)})"
 
 
-def is_event(*names: EventName | str) -> Column:
-    """The same as a column."""
-    return F.expr(event_in(*names))
-
-
-IS_RECEIVE = event_in(EventName.RECEIVED, EventName.FROM_STORE)
+IS_RECEIVE = event_in(*RECEIVES)
 IS_HIDE = event_in(EventName.HIDDEN)
-BEGINS = event_in(EventName.SENT, ARRIVED)
-IS_HISTORY = event_in(
-    *(EventName.SENT, ARRIVED, EventName.RECEIVED, EventName.FROM_STORE, EventName.HIDDEN),
-    *(EventName.DELETED, EventName.EXPIRED, EventName.MOVED),
-)
-"""Steps that are known to have changed their message."""
+BEGINS = event_in(*SENDS)
 TIME_MS = (
     f"CASE WHEN {IS_RECEIVE} THEN received_ms "
     f"WHEN {IS_HIDE} THEN greatest(least(at_ms, hidden_until_ms), received_ms) ELSE at_ms END"
@@ -87,7 +109,7 @@ may be received again before that; so it counts from when it was requested, but 
 
 def select_steps(events: DataFrame) -> DataFrame:
     """As STEPS: the events, and the arrivals of moved messages in the other queue, of which only later events tell
-    whether it is a pool. The steps of a queue itself have no address."""
+    whether it is a pool. The steps of a queue itself have no address. That of a publish names it in `message_id`."""
     renamed = {
         "event": f"'{ARRIVED}'",
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
@@ -95,9 +117,11 @@ def select_steps(events: DataFrame) -> DataFrame:
         **dict.fromkeys(("is_pool", "is_single_delivery"), "false"),
         "receive_number": "0L",
     }
-    moved = events.where(is_event(EventName.MOVED))
-    arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in _STEP_COLUMNS])
-    return union_all(events.select(_STEP_COLUMNS), arrivals)
+    moved = events.where(event_in(EventName.MOVED))
+    arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in Step._fields])
+    own = {"message_id": f"if({event_in(EventName.PUBLISHED)}, publish_id || ' to ' || topic, message_id)"}
+    steps = events.where("uid != 0").selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
+    return union_all(steps, arrivals)
 
 
 def sent_at_ms(address: str = "address") -> str:

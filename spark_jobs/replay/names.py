@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass, replace
 from typing import Any, TypeVar
 
+import msgspec
+
 from spark_jobs.replay.plan import Plan
 
 T = TypeVar("T")
@@ -34,6 +36,8 @@ def rename(results: T, run: str, names: Mapping[str, str]) -> T:
             return {key: visit(inner) for key, inner in value.items()}
         if is_dataclass(value) and not isinstance(value, type):
             return replace(value, **{one.name: visit(getattr(value, one.name)) for one in fields(value)})
+        if isinstance(value, msgspec.Struct):
+            return type(value)(**visit(msgspec.structs.asdict(value)))
         return value
 
     renamed: T = visit(results)

@@ -23,16 +23,13 @@ from cqs.limits import DELAY_S_MAX, TOPIC_MESSAGE_SIZE_DEFAULT
 from cqs.topic import INTERNAL_ACCOUNTS, WEBHOOK_ACCOUNT
 from cqs.util.plural import counted
 from spark_jobs.clients.performance import Performance, measure_buckets, select_flow
-from spark_jobs.common.errors import JobError, NoJournal
+from spark_jobs.common.errors import NoJournal
 from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all
-from spark_jobs.journal.archive import connect, copy_files, describe_unreadable, is_archive
 from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.journal.pruning import TimeRange
-from spark_jobs.journal.reader import Journal, read_journal, select_alive
-from spark_jobs.journal.recent import list_keys
+from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import IS_RECEIVE, TIME_MS, event_in, sent_at_ms
 from spark_jobs.replay.plan import Plan, QueuePlan, TopicPlan
-from spark_jobs.stores.live import now_ms
 
 EVENTS_MAX = 2_000
 """Of one message, whose body has to hold them."""
@@ -74,15 +71,7 @@ def read_source(spark: SparkSession, folders: Sequence[str], part: Selection, st
     """The files that may have the part, of directories or a `journal_url`; servers may be running. Raises JobError."""
     until_ms = None if part.until_ms == Selection().until_ms else part.until_ms + _BEAT_MS
     reach = TimeRange(max(0, part.since_ms - DEFINITION_REPEAT_MS - _BEAT_MS), until_ms)
-    sources = [f"{stage}/copies" if is_archive(folder) else folder for folder in folders]
-    for url in set(folders) - set(sources):
-        try:
-            if not (keys := list_keys(archive := connect(url), reach, now_ms())):
-                raise NoJournal(f"No journal files of the chosen time in {url}: there is nothing to replay.")
-            copy_files(archive, keys, f"{stage}/copies")
-        except OSError as error:
-            raise JobError(describe_unreadable(url, error)) from error
-    return read_journal(spark, sources, stage, reach)
+    return read_journal(spark, folders, stage, reach)
 
 
 def read_recording(journal: Journal, part: Selection, stage: str, source: str) -> Recording:
@@ -96,7 +85,9 @@ def read_recording(journal: Journal, part: Selection, stage: str, source: str) -
     publishes = events.limit(0)
     if journal.publishes is not None:
         publishes = materialize(journal.publishes.where(is_within), f"{stage}/publishes")
-    alive = select_alive(journal).select("at_ms", "message_id", "batch_size", "definition", "calls")
+    assert journal.lines is not None
+    alive = journal.lines.where(event_in(EventName.ALIVE))
+    alive = alive.select("at_ms", "message_id", "batch_size", "definition", "calls")
     alive = materialize(alive, f"{stage}/alive")
     messages = materialize(_select_messages(events, publishes, alive), f"{stage}/messages")
     firsts = materialize(_select_entries(messages, publishes, part), f"{stage}/firsts")

@@ -7,9 +7,9 @@ from enum import Enum
 from html import escape
 from typing import Any
 
+from cqs.statement import Status
 from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind
-from spark_jobs.checks.verdict import State
 from spark_jobs.report.html import bullets, number, section, table
 from spark_jobs.report.sources import SOURCES, folder_of
 from spark_jobs.report.times import format_moment
@@ -44,7 +44,7 @@ VIOLATIONS = {
     Kind.ORPHAN: "The store holds a message that nobody sent.",
 }
 DOUBTS = {
-    Kind.PERHAPS_ENDED: "The message is gone: it is lost, or a purge or its age ended it without a record.",
+    Kind.PERHAPS_ENDED: "The message is gone: it is lost, or it ended without a record.",
     Kind.EARLIER: "The message was sent before the window and did not end. If it is lost, it is unknown when.",
     Kind.OLDER: "The message is from before the journal began, so its sender is unknown.",
     Kind.NOT_DUE: "The message was sent, or became visible, only after the last receive from its queue.",
@@ -60,7 +60,7 @@ _APPARENT = "As it appears in the lines that were read. The reasons at the top s
 _NOT_RECEIVED = {
     Severity.VIOLATION: "Receivers emptied the queues, so these are lost.",
     Severity.DOUBT: "These are lost, or still waiting.",
-    Severity.ALLOWED: "These wait in the store, unless they are listed as lost.",
+    Severity.ALLOWED: "These are open, unless they are listed as lost.",
 }
 _AT_SEND = (Kind.LOST, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.EARLIER, Kind.LOST_TO_POP, Kind.VIEWS_DIFFER)
 _MOMENTS = dict.fromkeys(_AT_SEND, "sent") | dict.fromkeys((Kind.DUPLICATE, Kind.POPPED_TWICE), "first delivered")
@@ -73,18 +73,17 @@ def count_kind(view: Audit, kind: Kind) -> int:
 
 
 def judge_kind(view: Audit, kind: Kind) -> Severity:
-    """What the findings of this kind mean for the view's verdict."""
-    totals, lost = view.totals, view.verdict.lost
-    if kind in (Kind.LOST, Kind.NOT_RECEIVED) and lost is None:
-        return Severity.DOUBT
-    if kind is Kind.NOT_RECEIVED and (lost or 0) + totals.lost_twice <= totals.of(Kind.LOST) + totals.of(
-        Kind.CORRUPTED
-    ):
-        # The verdict did not count them as lost, so the store was read, and those that it lacks are of the kind LOST.
+    """Returns what the worst finding of this kind means for the view's verdict."""
+    if statuses := {one.status for one in view.tallies if one.kind is kind}:
+        if Status.VIOLATION in statuses:
+            return Severity.VIOLATION
+        return Severity.ALLOWED if statuses == {Status.EXPLAINED} else Severity.DOUBT
+    if kind in ALLOWED:
         return Severity.ALLOWED
-    if kind in ALLOWED or (kind is Kind.NOT_DUE and view.store is not None):
-        return Severity.ALLOWED
-    return Severity.VIOLATION if kind in VIOLATIONS and view.verdict.state is State.VIOLATED else Severity.DOUBT
+    if view.statement or view.store:  # Its other findings are of open messages.
+        return Severity.DOUBT if view.verdict.lost is None and view.store is None else Severity.ALLOWED
+    is_waiting = kind is Kind.NOT_RECEIVED and (view.verdict.lost or 0) <= view.totals.of(Kind.CORRUPTED)
+    return Severity.DOUBT if is_waiting or kind in DOUBTS else Severity.VIOLATION
 
 
 def render_findings(views: Mapping[str, Audit], differences: Differences) -> str:
@@ -114,7 +113,7 @@ def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
     notes = [_NOT_RECEIVED[severity]] if kind is Kind.NOT_RECEIVED else []
     if kind is Kind.DUPLICATE and (again := view.tables["redeliveries"]):
         notes.append("Why: " + ", ".join(f"{row['reason']} ({number(row['count'])})" for row in again) + ".")
-    if name == JOURNAL and kind in VIOLATIONS and (view.verdict.lost is None or view.totals.skew_ms):
+    if name == JOURNAL and kind in VIOLATIONS and severity is Severity.DOUBT:
         notes.append(_APPARENT)
     if sum(row.get("amount") or 1 for row in rows) < count:
         notes.append(f"All are in {folder_of(name, 'findings')} beside this page.")
@@ -127,6 +126,12 @@ def _badge(severity: Severity) -> str:
 
 
 def _examples(kind: Kind, rows: _Rows) -> str:
-    head = {"when": _MOMENTS.get(kind, "when"), "queue": "queue", "address": "message", "detail": "detail"}
+    head = {
+        "when": _MOMENTS.get(kind, "when"),
+        "queue": "queue",
+        "address": "message",
+        "cause": "cause",
+        "detail": "detail",
+    }
     shown = [{**row, "when": format_moment(row.get("at_ms"))} for row in rows]
-    return table({key: name for key, name in head.items() if any(row[key] for row in shown)}, shown) if rows else ""
+    return table({key: name for key, name in head.items() if any(row.get(key) for row in shown)}, shown) if rows else ""

@@ -27,6 +27,7 @@ from spark_jobs.report.html import STYLE, bullets, facts, number, section, table
 from spark_jobs.report.load import describe_cut, render_jepsen, render_load
 from spark_jobs.report.performance import Answer, render_pace, render_performance
 from spark_jobs.report.summary import render_summary
+from spark_jobs.report.timeline import render_timeline
 from spark_jobs.report.times import format_moment, render_spans, render_waits
 from spark_jobs.views import CLIENTS, JOURNAL, Differences, Load, Views
 
@@ -92,13 +93,15 @@ def _page(
     journal, state, title = views.get(JOURNAL), found.verdict.state, escape(figures["title"])
     cut = f'<p class="source">{text}</p>' if (text := describe_cut(load)) else ""
     made = f"{datetime.fromisoformat(figures['made']):%Y-%m-%d %H:%M:%S} UTC"
+    line = f"<p><b>{escape(found.statement.text)}</b></p>" if found.statement else ""
     verdict = (
         f'<header class="{state.value}"><p class="run">{title}</p><h1>{state.value}</h1>'
-        f"<p>{_explain(state, views)}</p>{bullets(found.verdict.reasons)}{cut}</header>"
+        f"<p>{_explain(state, views)}</p>{line}{bullets(found.verdict.reasons)}{cut}</header>"
     )
     body = [
         f'<div class="beside">{verdict}{render_pace(answer)}</div>' if answer else verdict,
         render_performance(answer, before) if answer else "",
+        render_timeline(found.statement) if found.statement else "",
         render_findings(views, found.differences if isinstance(found, Views) else Differences()),
         render_summary(views),
         render_comparison(views, before) if before else "",
@@ -124,6 +127,8 @@ def _explain(state: State, views: Mapping[str, Audit]) -> str:
         return "Nothing is certain to be wrong, but not everything could be proven."
     if (journal := views.get(JOURNAL)) is None:
         return "The clients received every acknowledged message, and saw no guarantee broken."
+    if journal.integrity.gaps or (journal.statement and journal.statement.open and not journal.store):
+        return "Each message in the journal has ended or is open."
     but = " but what single delivery has cost" if journal.totals.of(Kind.LOST_TO_POP) else ""
     agreed = " The clients saw nothing that contradicts it." if CLIENTS in views else ""
     dropped = (

@@ -25,10 +25,10 @@ from spark_jobs.checks.window import Window, format_utc
 from spark_jobs.common.arguments import duration_ms
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.staging import materialize
+from spark_jobs.journal.coverage import MARGIN_MS
 from spark_jobs.journal.files import find_lagging_files
 from spark_jobs.journal.pruning import RETENTION_MS, TimeRange
 
-MARGIN_MS = 30_000
 HEARTBEAT_MS = 15_000
 """An idle server logs a sign of life every ten seconds, and its recorder writes it soon after."""
 WRITTEN_S_MAX = 120.0

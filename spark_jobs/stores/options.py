@@ -6,7 +6,7 @@ import argparse
 
 from pyspark.sql import DataFrame, SparkSession
 
-from spark_jobs.checks.loss import ALWAYS_STORED_MS
+from spark_jobs.checks.evidence import ALWAYS_STORED_MS
 from spark_jobs.common.errors import NoStore
 from spark_jobs.common.session import is_submitted
 from spark_jobs.stores.cassandra import Keyspace, connector_settings, read_cassandra

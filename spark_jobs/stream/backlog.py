@@ -17,56 +17,59 @@ from posixpath import dirname
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.figures import LABELS
-from spark_jobs.checks.loss import IS_WAITING
-from spark_jobs.checks.messages import summarize_queues
+from cqs.events import EventName
+from spark_jobs.checks.evidence import Evidence
+from spark_jobs.checks.figures import IS_WAITING, LABELS
+from spark_jobs.checks.queues import QueueFacts, gather_facts, merge_queue_steps
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
-from spark_jobs.common.staging import aggregate
+from spark_jobs.common.staging import aggregate, collect_all
 from spark_jobs.journal.tables import QUEUE, STEPS, sent_at_ms
-from spark_jobs.stream.loss import with_longest_life
 
 MESSAGES_A_FILE = 10_000
 """Fewer are not parked."""
 INDEX = (
     "file string, account string, queue string, uid long, tenant string, run string, shard long, generation long, "
     "is_fifo boolean, is_pool boolean, waiting long, lowest string, highest string, since_ms long, "
-    "sequence long, address string"
+    "sequence long, address string, window_ms long"
 )
 """`sequence` and `address` are those of the group's first message, which stands for the others in checks of order."""
 
 
 def can_park(settled_ms: int) -> str:
     """Whether a message counts only as acknowledged and waiting until something happens to it; as SQL."""
-    return f"{IS_WAITING} AND NOT is_closed AND NOT is_unanswered AND last_ms <= {settled_ms}"
+    return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND last_ms <= {settled_ms}"
 
 
-def park(steps: DataFrame, messages: DataFrame, count: int, folder: str, number: int) -> DataFrame:
+def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame:
     """Writes the steps of these `count` messages as the files of batch `number`, and returns their INDEX."""
-    path, own = f"{folder}/{number}", steps.select(STEPS.names).join(messages, "address", "left_semi")
+    path, own = f"{folder}/{number}", messages.selectExpr("inline(steps)")
     own.repartitionByRange(count // MESSAGES_A_FILE, "uid", "address").write.mode("overwrite").parquet(path)
-    written = steps.sparkSession.read.schema(STEPS).parquet(escape_glob(path))
+    written = messages.sparkSession.read.schema(STEPS).parquet(escape_glob(path))
     places = written.selectExpr("address", f"'{number}/' || _metadata.file_name AS file").distinct()
     index = aggregate(
         messages.join(places, "address"),
-        ["file", *LABELS, "shard", "generation", "is_fifo", "is_pool"],
+        ["file", *LABELS, "shard", "generation", "is_fifo", "is_pool", "window_ms"],
         *("count(*) AS waiting", "min(address) AS lowest", "max(address) AS highest"),
         *(f"min(greatest(sent_ms, {sent_at_ms()})) AS since_ms", "min(struct(sequence, address)) AS first"),
     )
     return index.select("*", "first.*").drop("first")
 
 
-def find_touched(index: DataFrame, steps: DataFrame, settled_ms: int) -> list[str]:
-    """The files with a message that the new steps, or the state of its queue, may change."""
-    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "generation")]
+def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list[str]:
+    """Finds the files with a message that the new steps or its queue may change, and those from before windows."""
+    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "generation", "window_ms")]
     ranges = aggregate(index, ["file", "uid"], *least, "max(highest) AS highest")
     new = steps.where("is_new").select("uid", "address")
     named = new.join(F.broadcast(ranges), "uid").where("address BETWEEN lowest AND highest")
-    queues = summarize_queues(steps.where("coalesce(address, '') = ''"), "false", settled_ms)
-    ended = with_longest_life(ranges.join(queues, "uid", "left"), settled_ms).where(
-        "since_ms < oldest_ms OR generation < purged_below OR queue_deleted_ms IS NOT NULL"
-    )
-    return sorted(row.file for row in named.select("file").union(ended.select("file")).distinct().collect())
+    rows = collect_all(named=named.select("file").distinct(), ranges=ranges, steps=merge_queue_steps(steps, evidence))
+    facts, touched = gather_facts((), rows["steps"]), {row["file"] for row in rows["named"]}
+    for row in rows["ranges"]:
+        queue = facts.get(row["uid"]) or QueueFacts()
+        is_emptied = queue.deleted_ms or (queue.purge and row["generation"] < queue.purge[0])
+        if is_emptied or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
+            touched.add(row["file"])
+    return sorted(touched)
 
 
 def select_first(index: DataFrame) -> DataFrame:
@@ -75,10 +78,10 @@ def select_first(index: DataFrame) -> DataFrame:
     return index.selectExpr(*LABELS, "shard", "is_fifo", "is_pool", "sequence", "address", *waits)
 
 
-def select_unfinished(messages: DataFrame) -> DataFrame:
-    """Those of FIFO queues as `spark_jobs.checks.fifo.CARRIED`: sent, and held by nobody."""
-    unheld = "'unfinished' AS event", "0L AS time_ms", "'' AS call", "0L AS until_ms"
-    return messages.where("is_fifo").selectExpr(*QUEUE, "generation", "tenant", "address", "sequence", *unheld)
+def select_unfinished(index: DataFrame) -> DataFrame:
+    """Selects the send of the first message of each FIFO group, as a step of its timeline."""
+    sent = f"'{EventName.SENT}' AS event", "since_ms AS time_ms", "true AS is_send", "false AS is_closed"
+    return index.where("is_fifo").selectExpr(*QUEUE, "generation", "tenant", "address", "sequence", *sent)
 
 
 def read_files(spark: SparkSession, folder: str, names: Sequence[str]) -> DataFrame:

@@ -1,235 +1,197 @@
-"""One batch of the streaming audit: computes state n from state n-1 and the new lines only, so that a batch that runs
-again after a crash has the same result.
+"""One batch of the stream: the audit's job (`spark_jobs.checks.judging`) on the new steps and those of open messages.
 
-        time ────────────┬──────────────────────┬──────────────► latest line
-                         settled                mark = latest - delay
-    messages that ended  │ later events may     │ lines from before the mark
-    here are added up    │ change these         │ are late in a later batch
-                         └──── clock skew ──────┘
+    state n-1: open steps ─┐               ┌─► still open ─► state n
+    new events ────────────┼─► judged ─────┼─► closed ─────► the tables, the totals
+    reopened messages ─────┘               └─► all, less what they counted before ─► the windows
 
-The mark is the job's watermark. The job keeps it itself, because Spark's `withWatermark` drops late rows and an audit
-has to account for each.
+State n follows from state n-1 and the files alone, so a batch that runs again after a crash has the same result.
 """
 
 from __future__ import annotations
 
-import sys
-from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from time import time
+from typing import Any
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.events import VERSION, EventName
-from spark_jobs.checks import deliveries, fifo
-from spark_jobs.checks.figures import HOUR_MS, LABELS, count_findings, count_messages, count_redeliveries
-from spark_jobs.checks.findings import COLUMNS, kind_in
-from spark_jobs.checks.loss import IS_WAITING
-from spark_jobs.checks.messages import CALL_COUNTS, build_messages, summarize_queues
-from spark_jobs.checks.missing_nodes import IS_UNRECEIVED, IS_UNSENT
-from spark_jobs.common.errors import JobError, UnknownVersion
-from spark_jobs.common.files import remove
-from spark_jobs.common.staging import aggregate, collect_all, local_frame, materialize, union_all, write_parquet
-from spark_jobs.journal.files import mark_torn
-from spark_jobs.journal.integrity import FileSummary, Gap, check_integrity
-from spark_jobs.journal.reader import select_events, stage_lines, summarize_files
-from spark_jobs.journal.tables import IS_HISTORY, QUEUE, TIME_MS, event_in, select_steps, sent_at_ms
-from spark_jobs.stream import backlog, coverage, loss, order, state
-from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
-from spark_jobs.stream.coverage import Delays
-from spark_jobs.stream.figures import publish
+from cqs.events import EventName
+from cqs.statement import Status
+from spark_jobs.checks import accounts
+from spark_jobs.checks.accounts import IS_NOTABLE, WINDOW, WINDOWS, add_windows, count_windows
+from spark_jobs.checks.evidence import MISSING_NODE, Doubt
+from spark_jobs.checks.figures import LABELS
+from spark_jobs.checks.findings import COLUMNS, FINDINGS, Kind, kind_in
+from spark_jobs.checks.judging import Judged, doubt_clocks, judge_steps
+from spark_jobs.checks.missing_nodes import IS_UNRECEIVED
+from spark_jobs.checks.queues import BEHIND, CALL_COUNTS, merge_queue_steps, summarize_queues
+from spark_jobs.common.staging import collect_all, local_frame, materialize, to_spark, union_all, write_parquet
+from spark_jobs.journal.coverage import Delays
+from spark_jobs.journal.tables import CHANGES, QUEUE, TIME_MS, event_in
+from spark_jobs.stream import backlog, order, state
+from spark_jobs.stream.checkpoint import VERSION, StateDirectory, StateMetadata
+from spark_jobs.stream.corrections import Reopened, Span, list_changed_times, reopen
+from spark_jobs.stream.figures import collect_figures, find_period
+from spark_jobs.stream.migration import read_steps
+from spark_jobs.stream.tables import TableChanges, name_partition
 
-__all__ = ["Delays", "process_batch"]
-
-STATES_KEPT = 3
-
-
-def process_batch(
-    lines: DataFrame,
-    number: int,
-    output: str,
-    delays: Delays,
-    *,
-    find_gaps: Callable[[int], Sequence[Gap]],
-    resize: Callable[[int], None],
-) -> None:
-    """Writes state `number`, sets bad lines and losses aside, and publishes the figures. Idempotent. `find_gaps` gets
-    the mark, and returns the gaps that the lines can't show; `resize` gets the number of steps to come. Raises
-    JobError: the previous state is missing or incomplete, or the whole journal is of an UnknownVersion."""
-    spark, stage = lines.sparkSession, f"{output}/stage"
-    before, here = (StateDirectory(spark, f"{output}/states/{one}") for one in (number - 1, number))
-    if number and not before.is_whole:
-        raise JobError(f"{before.folder}, from which the streaming audit continues, is missing: name a new --output.")
-    clock_ms = int(time() * 1_000)
-    then = coverage.rewind(before.read_metadata(), delays, clock_ms)
-    try:
-        lines, new = _summarize(stage_lines(lines, f"{stage}/lines"), is_first=not then.files)
-        count = sum(file.lines for file in new) + before.read_steps().count()
-        resize(count)
-        unread = coverage.select_unread(then.files, mark_torn(spark, new))
-        integrity = check_integrity([*then.files, *unread], is_running=True)
-        repeated = {file.path for file in new} - {file.path for file in unread}
-        events = select_events(lines, integrity).where(~F.col("path").isin(list(repeated)))
-        steps = union_all(before.read_steps(), select_steps(events).selectExpr("*", "true AS is_new"))
-        now = coverage.advance(then, unread, delays, clock_ms, find_gaps)
-        gaps = coverage.list_gaps(now, delays.delay_ms)
-        batch = _Batch(before, here, then, now, delays, stage, f"{output}/backlog", number)
-        if taken := batch.take_back(steps):
-            resize(count + len(taken) * backlog.MESSAGES_A_FILE)
-            steps = union_all(steps, backlog.read_files(spark, batch.backlog, taken))
-        if integrity.is_overlapping or not {file.path for file in then.files}.isdisjoint(integrity.duplicates):
-            steps = steps.dropDuplicates(["node", "incarnation", "number", "event", "uid", "address", "at_ms"])
-        counts, losses = batch.add_up(state.clamp_times(steps, clock_ms, delays.limit_ms(clock_ms)), gaps)
-        listed = collect_all(lost=losses.orderBy(F.desc("at_ms"), "address").limit(loss.LISTED_MAX))["lost"]
-        _set_aside(losses if listed else None, f"{output}/lost/batch={number}")
-        bad = lines.where("is_bad").select("path", "text") if any(file.bad for file in new) else None
-        _set_aside(bad, f"{output}/bad_lines/batch={number}")
-        here.write_metadata(replace(batch.now, lost=[*listed, *then.lost][: loss.LISTED_MAX]))
-        publish(here, counts, output, replace(integrity, gaps=gaps))
-    finally:
-        remove(stage)
-    remove(f"{output}/states/{number - STATES_KEPT}")
-    backlog.remove_files(batch.backlog, then.taken_back)
+LISTED_MAX = 1_000
+_IS_LISTED = kind_in(Kind.LOST, Kind.PERHAPS_ENDED)
+_LISTED = [name for name in (*COLUMNS, "message_id") if name != "amount"]
 
 
 @dataclass(slots=True)
-class _Batch:
-    """The transition from one state to the next. `stage` is a directory for intermediate files."""
+class Batch:
+    """The transition from one state to the next. `now` comes with the new coverage, and is completed here."""
 
     before: StateDirectory
     here: StateDirectory
     then: StateMetadata
     now: StateMetadata
     delays: Delays
-    stage: str
-    backlog: str
-    number: int
+    tables: TableChanges
 
-    def take_back(self, steps: DataFrame) -> list[str]:
-        """The files of the backlog whose steps have to join these."""
-        names = []
+    @property
+    def stage(self) -> str:
+        return f"{self.here.output}/stage"
+
+    def run(self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]) -> StateMetadata:
+        """Writes the rows of the state and the tables' new files, and returns the metadata. `late` are the times of
+        late files, and `resize` gets the number of old steps. Raises JobError."""
+        steps, parked, reopened = self._gather(new, late, resize)
+        judged = judge_steps(steps, self.now.to_evidence(self.delays), self.stage, self._infer_nodes, keeps_steps=True)
+        self.now = self.now.with_inferred(judged.evidence.doubts, judged.skew_ms)
+        self.here.write("queues", merge_queue_steps(steps, judged.evidence))
+        prior = union_all(self.before.read("findings", to_spark(FINDINGS)), *([reopened.findings] if reopened else []))
+        messages, found = self._find(judged, parked, prior)
+        self._keep_open(messages, parked)
+        changes = self._count_windows(messages, found, parked, reopened)
+        is_late = f"{event_in(*CHANGES, EventName.GIVEN_BACK)} AND {TIME_MS} <= {self.then.mark_ms}"
+        shown = {one.address for one in self.then.ledger.examples} | {one["address"] for one in self.then.lost}
+        rows = collect_all(
+            windows=add_windows(changes, by=["window_ms"]),
+            tallies=accounts.count_causes(union_all(found, state.negate(prior, ["amount"]))),
+            examples=accounts.choose_examples(messages, found),
+            judged=local_frame(self.here.spark, zip(shown), "address string").join(prior, "address", "left_semi"),
+            lost=found.where(f"is_closed AND {_IS_LISTED}")
+            .select(_LISTED)
+            .orderBy(F.desc("at_ms"), "address")
+            .limit(LISTED_MAX),
+            late=new.selectExpr(f"count_if({is_late}) AS lines"),
+        )
+        again = {row["address"] for row in rows["judged"]}
+        self.now = replace(
+            self.now,
+            ledger=self.then.ledger.add(rows, self.now.latest_ms),
+            lost=[*rows["lost"], *(one for one in self.then.lost if one["address"] not in again)][:LISTED_MAX],
+            late_lines=self.then.late_lines + rows["late"][0]["lines"],
+            figures=self._count_figures(messages, found, judged.queues, parked, reopened),
+        )
+        self._write_verdicts(changes)
+        self._write_tables(messages, found, reopened, has_losses=bool(rows["lost"]))
+        return replace(self.now, version=VERSION, replaced=self.tables.replaced)
+
+    def _gather(
+        self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]
+    ) -> tuple[DataFrame, DataFrame, Reopened | None]:
+        """Returns all steps to judge, the index of the messages that stay parked, and those that were reopened."""
+        spark, old, taken = self.here.spark, read_steps(self.before, self.then.version), []
+        resize(count := old.count())
+        steps, parked = union_all(old, new.selectExpr("*", "true AS is_new")), local_frame(spark, [], backlog.INDEX)
         if self.then.has_backlog:
-            names = backlog.find_touched(self.before.read("backlog", backlog.INDEX), steps, self.now.settled_ms)
-        self.now = replace(self.now, taken_back=names)
-        return names
+            parked = self.before.read("backlog", backlog.INDEX)
+            taken = backlog.find_touched(parked, steps, self.now.to_evidence(self.delays))
+        if taken:
+            resize(count + len(taken) * backlog.MESSAGES_A_FILE)
+            steps = union_all(steps, backlog.read_files(spark, f"{self.here.output}/backlog", taken))
+        behind = summarize_queues(steps.where("is_new"), self.now.to_evidence(self.delays)).select(*BEHIND).collect()
+        self.now = replace(self.now.with_inferred(doubt_clocks(behind)), taken_back=taken)
+        if reopened := reopen(self.tables, steps, self.then, list_changed_times(self.then, self.now), late, self.stage):
+            steps = union_all(steps, reopened.messages.selectExpr("inline(steps)"))
+        return steps, parked.where(~F.col("file").isin(taken)), reopened
 
-    def add_up(self, steps: DataFrame, gaps: Sequence[Gap]) -> tuple[DataFrame, DataFrame]:
-        """Writes the tables of the state, and completes `now`. Returns the counts of open messages, and the losses."""
-        skew_ms, settled_ms, by = self.delays.skew_ms, self.now.settled_ms, [*LABELS, "is_closed"]
-        until_ms = settled_ms - fifo.LOGGED_LATE_MS
-        queues = materialize(summarize_queues(steps, "is_new", until_ms), f"{self.stage}/queues")
-        messages = build_messages(steps, loss.with_longest_life(queues, settled_ms), skew_ms)
-        messages = materialize(state.mark_closed(messages, settled_ms), f"{self.stage}/messages")
-        self._note_doubts(steps, messages, gaps)
-        self.here.write("queues", state.retain_queue_steps(steps, until_ms))
-        parked = self._read_parked()
-        still_open = self._park(steps, messages, parked)
-        self.here.write("open", steps.drop("is_new").join(still_open, "address", "left_semi"))
+    def _infer_nodes(self, judged: Judged) -> list[Doubt]:
+        """Servers that record no runs show a missing one only by signs. It may have gone on for a delay."""
+        if self.now.has_runs:
+            return []
+        is_unsent = f"exists(findings, f -> f.{kind_in(Kind.UNEXPECTED, Kind.NEVER_STORED)})"
+        is_in_gap = " OR ".join(
+            f"window_ms <= {gap.until_ms} AND last_ms >= {gap.from_ms or 0}" for gap in self.now.gaps if gap.until_ms
+        )
+        signs = judged.messages.where(
+            f"is_closed AND ({is_unsent} OR {IS_UNRECEIVED}) AND NOT ({is_in_gap or 'false'})"
+        )
+        [(from_ms, until_ms)] = signs.selectExpr("min(window_ms)", "max(last_ms)").collect()
+        return [Doubt("node", MISSING_NODE, from_ms, until_ms + self.delays.delay_ms)] if until_ms else []
 
-        again = deliveries.select_redeliveries(messages, skew_ms, "is_closed")
-        found = loss.find_losses(messages, gaps, skew_ms, self.now)
-        wrong = deliveries.find_wrong_deliveries(again, skew_ms, "is_closed")
-        of_fifo = self._check_fifo(messages, parked, still_open)
-        findings = materialize(union_all(found, wrong, of_fifo), f"{self.stage}/findings")
-        with_parked = union_all(messages, backlog.select_first(parked))
-        self._note_violations(findings, with_parked, gaps)
-        is_excused = f"answered_ms IS NOT NULL AND NOT is_stored AND (doubtful_ms IS NOT NULL OR {self._is_older()})"
-        late = f"count_if(is_closed AND NOT is_known AND (is_heard OR {is_excused})) AS late"
-        own = union_all(
-            count_messages(messages, by, HOUR_MS, f"count_if({IS_WAITING} AND NOT is_passed) AS waiting", late),
-            count_redeliveries(again, by),
-            count_findings(findings, by),
+    def _find(self, judged: Judged, parked: DataFrame, prior: DataFrame) -> tuple[DataFrame, DataFrame]:
+        """Returns the messages and their findings. A FIFO finding is about two messages, so it stays as it was once the
+        other is closed. While it is undecided and the other is open, its own stays open too."""
+        messages, found = judged.messages, judged.select_findings(backlog.select_unfinished(parked))
+        if "has_fifo" not in judged.features:
+            return messages, materialize(found, f"{self.stage}/findings")
+        found = materialize(found, f"{self.stage}/findings")
+        if union_all(found, prior).where(f"other != '' AND status != '{Status.PENDING}'").isEmpty():
+            return messages, found
+        kept = prior.where("other != ''").join(messages.selectExpr("address AS other"), "other", "left_anti")
+        kept = kept.join(found.where("other != ''"), ["address", "at_ms"], "left_anti")
+        held = found.where(f"status = '{Status.UNDECIDED}' AND NOT is_other_closed").selectExpr("address", "1 AS held")
+        messages = messages.join(held.distinct(), "address", "left")
+        messages = materialize(
+            messages.withColumn("is_closed", F.expr("is_closed AND held IS NULL")).drop("held"), f"{self.stage}/held"
+        )
+        found = union_all(found.drop("is_closed"), kept).join(messages.select("address", "is_closed"), "address")
+        return messages, materialize(found, f"{self.stage}/kept")
+
+    def _keep_open(self, messages: DataFrame, index: DataFrame) -> None:
+        """Writes the steps of open messages, and parks the waiting ones if they are many."""
+        can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
+        has_backlog = self.then.has_backlog and not index.isEmpty()
+        if (count := (waiting := messages.where(can_park)).count()) >= backlog.MESSAGES_A_FILE:
+            index = union_all(index, backlog.park(waiting, count, f"{self.here.output}/backlog", self.here.number))
+            still_open, has_backlog = still_open.where(f"NOT ({can_park})"), True
+        if has_backlog:
+            self.here.write("backlog", index)
+        self.here.write("open", still_open.selectExpr("inline(steps)"))
+        self.now = replace(self.now, has_backlog=has_backlog)
+
+    def _count_windows(
+        self, messages: DataFrame, found: DataFrame, parked: DataFrame, reopened: Reopened | None
+    ) -> DataFrame:
+        """Returns how the windows have changed, and stores what the open messages count in them."""
+        waiting = parked.selectExpr(*WINDOW, "waiting AS sent", "waiting AS open")
+        still_open = count_windows(messages.where("NOT is_closed"), found.where("NOT is_closed"))
+        before = [
+            self.before.read("windows", WINDOWS),
+            *([count_windows(reopened.messages, reopened.findings)] if reopened else []),
+        ]
+        self.here.write("windows", add_windows(still_open, waiting))
+        changes = add_windows(
+            count_windows(messages, found), waiting, state.negate(union_all(*before), accounts.COUNTS)
+        )
+        return materialize(changes, f"{self.stage}/changes")
+
+    def _count_figures(
+        self, messages: DataFrame, found: DataFrame, queues: DataFrame, parked: DataFrame, reopened: Reopened | None
+    ) -> dict[str, Any]:
+        """Adds the closed messages to the totals, and returns the figures of all."""
+        parts = [
+            state.count_all(messages, found),
             queues.selectExpr(*QUEUE, *CALL_COUNTS, "true AS is_closed"),
             parked.selectExpr(*LABELS, "waiting", "waiting AS acknowledged", "false AS is_closed"),
-        )
+        ]
+        if reopened:
+            counted = state.count_all(reopened.messages, reopened.findings.selectExpr("*", "true AS is_closed"))
+            parts.append(state.negate(counted, [*state.COUNTS, "messages"]))
         known = state.retain_largest(self.before.read("totals", state.TOTALS))
-        counts = union_all(state.with_shares(state.round_latencies(own)), self._count_order(with_parked, known))
+        of_order = self._count_order(union_all(messages, backlog.select_first(parked)), known)
+        counts = union_all(state.with_shares(state.round_latencies(union_all(*parts))), of_order)
         counts = materialize(counts, f"{self.stage}/counts")
         self.here.write("totals", state.add_totals(known, counts.where("is_closed")))
         latencies = self.before.read("latencies", state.LATENCIES).join(known, "uid", "left_semi")
         self.here.write("latencies", state.add_latencies(latencies, counts.where("is_closed"), self.now.latest_ms))
-        return counts.where("NOT is_closed"), loss.select_listed(findings)
-
-    def _read_parked(self) -> DataFrame:
-        """The index of the messages that this batch leaves in the backlog."""
-        if not self.then.has_backlog:
-            return local_frame(self.before.spark, [], backlog.INDEX)
-        return self.before.read("backlog", backlog.INDEX).where(~F.col("file").isin(self.now.taken_back))
-
-    def _park(self, steps: DataFrame, messages: DataFrame, index: DataFrame) -> DataFrame:
-        """Adds to the backlog if enough messages wait, and writes its index. Returns the other open messages."""
-        can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
-        waiting = messages.where(can_park)
-        if (count := waiting.count()) >= backlog.MESSAGES_A_FILE:
-            index = union_all(index, backlog.park(steps, waiting, count, self.backlog, self.number))
-            still_open = still_open.where(f"NOT ({can_park})")
-        elif not self.then.has_backlog or index.isEmpty():
-            self.now = replace(self.now, has_backlog=False)
-            return still_open
-        self.here.write("backlog", index)
-        self.now = replace(self.now, has_backlog=True)
-        return still_open
-
-    def _is_older(self) -> str:
-        return f"{sent_at_ms()} < {self.now.began_ms}"
-
-    def _note_doubts(self, steps: DataFrame, messages: DataFrame, gaps: Sequence[Gap]) -> None:
-        """Late lines, clocks that differ, and signs of a node whose journal is missing. A late line, or a sign that no
-        gap explains, shows a node that may have gone on for a delay."""
-        is_late = f"({IS_HISTORY} OR {event_in(EventName.GIVEN_BACK)}) AND {TIME_MS} <= {self.then.mark_ms}"
-        sign_ms = f"""CASE WHEN NOT is_closed THEN NULL WHEN {IS_UNRECEIVED} THEN last_ms
-            WHEN {IS_UNSENT} AND doubtful_ms IS NULL AND NOT {self._is_older()} THEN {sent_at_ms()} END"""
-        rows = collect_all(
-            steps=steps.where("is_new").selectExpr(
-                f"count_if({is_late}) AS late",
-                f"max(if({is_late}, at_ms, NULL)) AS late_ms",
-                f"max(if({event_in(EventName.RECEIVED)}, received_ms - at_ms, NULL)) AS behind_ms",
-            ),
-            messages=messages.selectExpr("max(stepped_ms) AS stepped_ms", f"max({sign_ms}) AS sign_ms"),
-        )
-        told = {name: value or 0 for (row,) in rows.values() for name, value in row.items()}
-        is_explained = any((gap.from_ms or 0) <= told["sign_ms"] <= (gap.until_ms or 0) for gap in gaps)
-        now = replace(self.now, late_lines=self.now.late_lines + told["late"])
-        if shown_ms := max(told["late_ms"], 0 if is_explained else told["sign_ms"]):
-            now = replace(now, doubted_ms=max(now.doubted_ms, min(shown_ms + self.delays.delay_ms, now.settled_ms)))
-        self.now = now.with_skew(max(told["behind_ms"], told["stepped_ms"]), self.delays.skew_ms)
-
-    def _note_violations(self, findings: DataFrame, messages: DataFrame, gaps: Sequence[Gap]) -> None:
-        """Counts the settled ones of messages that were sent after all doubts, as was the rest of their FIFO group."""
-        doubted_ms = max(coverage.find_doubted_ms(gaps, self.now), self.now.skewed_ms) + self.delays.skew_ms
-        is_doubted = f"{sent_at_ms()} <= {doubted_ms}"
-        settled = findings.where(f"is_closed AND {kind_in(*state.VIOLATIONS)} AND NOT {is_doubted}")
-        certain = settled.join(messages.where(f"is_fifo AND {is_doubted}"), ["uid", "tenant"], "left_anti")
-        counts = Counter({row.kind: row.amount for row in aggregate(certain, ["kind"], "sum(amount) amount").collect()})
-        self.now = replace(self.now, violations=dict(counts + Counter(self.now.violations)))
-
-    def _check_fifo(self, messages: DataFrame, parked: DataFrame, still_open: DataFrame) -> DataFrame:
-        """A message that is gone without a step on the timeline, since it has none or a late one, is not carried over:
-        every later delivery of its group would seem to overtake it. Nor is a parked one, which the backlog tells."""
-        skew_ms, settled_ms = self.delays.skew_ms, self.now.settled_ms
-        unended = messages.where(f"is_fifo AND (fate = '' OR ended_ms > {self.then.settled_ms})")
-        carried = self.before.read("carried", fifo.CARRIED)
-        kept = union_all(
-            carried.where("sequence = 0"), carried.where("sequence != 0").join(unended, "address", "left_semi")
-        )
-        if self.then.has_backlog:
-            kept = union_all(kept, backlog.select_unfinished(parked))
-        if self.now.taken_back:
-            taken = backlog.read_files(self.before.spark, self.backlog, self.now.taken_back)
-            kept = union_all(kept, backlog.select_unfinished(unended.join(taken, "address", "left_semi")))
-        line = union_all(
-            fifo.build_timeline(messages, skew_ms, self.then.settled_ms), kept.selectExpr("*", "false AS is_new")
-        )
-        checked = materialize(fifo.check_timeline(line, 2 * skew_ms, settled_ms), f"{self.stage}/fifo")
-        gone = messages.where(f"is_passed OR fate IN ('purged', 'queue deleted') AND ended_ms <= {settled_ms}")
-        if self.now.has_backlog:
-            gone = union_all(gone, parked, messages.where("NOT is_closed").join(still_open, "address", "left_anti"))
-        self.here.write(
-            "carried", checked.where("kind IS NULL").select(carried.columns).join(gone, "address", "left_anti")
-        )
-        return checked.where("kind IS NOT NULL").select(*COLUMNS, "is_closed")
+        return collect_figures(self.here, counts.where("NOT is_closed"))
 
     def _count_order(self, messages: DataFrame, known: DataFrame) -> DataFrame:
         pending = self.before.read("pending", order.PENDING).fillna(0, ["shard"])
@@ -240,22 +202,30 @@ class _Batch:
         self.here.write("floors", part.floors)
         return part.totals
 
+    def _write_verdicts(self, changes: DataFrame) -> None:
+        """Writes again each hour whose counts or gaps have changed, or that was pending."""
+        before, period = (find_period(one, self.delays) for one in (self.then, self.now))
+        hours = {name_partition(ms) for (ms,) in changes.select("window_ms").distinct().collect()}
+        recent = min(before.until_ms, period.until_ms, self.then.settled_ms), self.now.latest_ms
+        for span in (recent, *list_changed_times(self.then, self.now)):
+            hours |= self.tables.list_partitions("verdicts", *span)
+        windows = add_windows(self.tables.read("verdicts", WINDOWS, hours), changes)
+        self.tables.append("verdicts", accounts.select_verdicts(windows, period))
+        self.tables.give_up_partitions("verdicts", hours)
 
-def _summarize(lines: DataFrame, *, is_first: bool) -> tuple[DataFrame, list[FileSummary]]:
-    """The lines and their files. Lines of an unknown version become bad ones, and so gaps: a batch that failed would
-    fail again after each restart. Raises UnknownVersion if the stream has seen no other lines."""
-    try:
-        return lines, summarize_files(lines)
-    except UnknownVersion as error:
-        lines = lines.withColumn("is_bad", F.expr(f"is_bad OR v != {VERSION}"))
-        files = summarize_files(lines.withColumn("text", F.lit("")))
-        if is_first and not any(file.node for file in files):
-            raise
-        sys.stderr.write(f"audit: {error}\n")
-        return lines, files
-
-
-def _set_aside(rows: DataFrame | None, folder: str) -> None:
-    remove(folder)
-    if rows is not None:
-        write_parquet(rows, folder)
+    def _write_tables(
+        self, messages: DataFrame, found: DataFrame, reopened: Reopened | None, *, has_losses: bool
+    ) -> None:
+        tables, closed = self.tables, found.where("is_closed")
+        tables.append("messages", messages.where("is_closed").drop("timeline"))
+        final = tables.append("findings", accounts.select_findings(closed))
+        provisional = found.where(f"NOT is_closed AND {IS_NOTABLE} AND status != '{Status.PENDING}'")
+        self.here.write("findings", provisional.select(FINDINGS.names))
+        names = tables.append("findings", accounts.select_findings(provisional))
+        self.now = replace(self.now, provisional=sorted(set(names) - set(final)))
+        lost = closed.where(_IS_LISTED).select(_LISTED)
+        if reopened and not reopened.findings.where(_IS_LISTED).isEmpty():
+            old = tables.read_files(lost.schema, tables.give_up("lost", [""], reopened.messages))
+            lost, has_losses = union_all(lost, old.join(reopened.messages, "address", "left_anti")), True
+        if has_losses:
+            write_parquet(lost, f"{tables.new}/lost/batch={self.here.number}")

@@ -28,7 +28,7 @@ _ROUTES = {
     "/metrics": (METRICS, "text/plain; version=0.0.4; charset=utf-8"),
     f"/{FIGURES}": (FIGURES, "application/json"),
 }
-_NOTHING_READ = format_gauges({"cqs_audit_read_until_seconds": [({}, 0)]}).encode()
+_NOTHING_READ = format_gauges({f"cqs_audit_{name}_until_seconds": [({}, 0)] for name in ("accounted", "read")}).encode()
 """The metrics before the first batch, so that an audit which never finds a file raises an alert."""
 _IDLE_S_MAX = 10
 

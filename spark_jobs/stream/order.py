@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.loss import IS_WAITING
+from spark_jobs.checks.figures import IS_WAITING
 from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
 from spark_jobs.common.staging import aggregate, materialize, partition_by, union_all
 from spark_jobs.journal.tables import QUEUE

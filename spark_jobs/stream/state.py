@@ -1,10 +1,4 @@
-"""The state of the streaming audit: the steps of messages that can still change, and totals of those that can't.
-
-    steps of open messages (state n-1) ─┐
-    steps of batch n ───────────────────┴─► one row per message ─┬─► still open: their steps      (state n)
-                                                                 └─► closed ─► totals by queue    (n-1 + these)
-
-The row and its rules are those of the batch audit (`spark_jobs.checks`).
+"""The stream's totals of closed messages, by queue, tenant and run.
 
 A share is what one tenant or one run has in one queue. It is counted as if it were a queue of its own, under a name
 that no queue can have, so that it needs no state or formula of its own:
@@ -21,23 +15,33 @@ Latencies are kept as counts per value, exact up to 2 seconds and to 0.1 % above
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from spark_jobs.checks.deliveries import REASONS
-from spark_jobs.checks.figures import HOUR_MS, KINDS, add_up
+from spark_jobs.checks.figures import (
+    HOUR_MS,
+    IS_WAITING,
+    KINDS,
+    LABELS,
+    add_up,
+    count_findings,
+    count_messages,
+    count_redeliveries,
+)
 from spark_jobs.checks.findings import Kind
-from spark_jobs.checks.messages import CALL_COUNTS
 from spark_jobs.checks.order import ORDER_COUNTS
+from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.common.staging import aggregate, union_all
 from spark_jobs.journal.tables import QUEUE, event_in
 
-CERTAIN_AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE)
-CERTAIN_WHEN_CLOSED = (Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED)
-VIOLATIONS = (*CERTAIN_AT_ONCE, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
-"""The wrong deliveries."""
-_FOUND = (*CERTAIN_AT_ONCE, *CERTAIN_WHEN_CLOSED, Kind.LOST, Kind.PERHAPS_ENDED, Kind.LOST_TO_POP)
+_FOUND = (
+    *(Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER),
+    *(Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED, Kind.LOST, Kind.PERHAPS_ENDED, Kind.LOST_TO_POP),
+)
 COUNTS = (
     *("acknowledged", "received", "deleted", "ended_otherwise", "waiting", "held", "duplicates", "late", "overtaken"),
     *(name for name, kind in KINDS.items() if kind in _FOUND),
@@ -51,8 +55,6 @@ SHARES_MAX = 10_000
 HOURS_KEPT = 48
 IS_SHARE = "contains(queue, ':')"
 """Whether a row is of a share, and not of a whole queue."""
-RECENT_MS = 360_000
-"""A deduplication ID is valid for five minutes; clocks may differ."""
 _EXACT_BITS = 11
 
 
@@ -63,27 +65,19 @@ def clamp_times(steps: DataFrame, clock_ms: int, limit_ms: int) -> DataFrame:
     return kept.withColumn("at_ms", F.expr(f"if(at_ms > {limit_ms}, {clock_ms}, at_ms)"))
 
 
-def mark_closed(messages: DataFrame, settled_ms: int) -> DataFrame:
-    """Adds `is_closed`: it has ended, is passed or has no beginning, and nothing later than `settled_ms` is logged of
-    it. A FIFO message stays for as long as a repeated send may be answered with it. Only closed messages stay
-    `is_passed`, and only these `may_have_ended`."""
-    is_quiet = f"greatest(last_ms, ended_ms) <= {settled_ms}"
-    is_passed = f"is_passed AND {is_quiet}"
-    is_recent = f"is_fifo AND coalesce(sent_ms > {settled_ms - RECENT_MS}, false)"
-    told = {
-        "is_closed": f"{is_passed} OR (fate != '' OR NOT is_known) AND {is_quiet} AND NOT ({is_recent})",
-        "is_passed": is_passed,
-        "may_have_ended": f"if({is_passed}, may_have_ended, '')",
-    }
-    return messages.withColumns({name: F.expr(value) for name, value in told.items()})
+def count_all(messages: DataFrame, found: DataFrame) -> DataFrame:
+    """Counts the messages and findings by their labels and `is_closed`. `late` ones were closed without a send."""
+    by, waiting = [*LABELS, "is_closed"], f"count_if({IS_WAITING} AND NOT is_passed) AS waiting"
+    return union_all(
+        count_messages(messages, by, HOUR_MS, waiting, "count_if(is_closed AND is_heard AND NOT is_known) AS late"),
+        count_redeliveries(messages.selectExpr(*by, "inline(redeliveries)"), by),
+        count_findings(found, by),
+    )
 
 
-def retain_queue_steps(steps: DataFrame, until_ms: int) -> DataFrame:
-    """The steps that decide what becomes of a queue's messages. Those of a kind until that time are merged."""
-    kinds = EventName.PURGED, EventName.QUEUE_DELETED, EventName.QUEUE_DOUBTFUL, EventName.ALIVE
-    own = steps.where(event_in(*kinds)).selectExpr("*", f"greatest(at_ms, {until_ms}) AS moment")
-    latest = [f"max({name}) AS {name}" for name in ("at_ms", "generation", "oldest_ms")]
-    return aggregate(own, [*QUEUE, "event", "moment"], *latest).drop("moment")
+def negate(counts: DataFrame, names: Sequence[str]) -> DataFrame:
+    """Changes the sign of these columns."""
+    return counts.selectExpr(*[f"-{name} AS {name}" if name in names else name for name in counts.columns])
 
 
 def add_totals(*parts: DataFrame) -> DataFrame:
@@ -100,8 +94,10 @@ def round_latencies(counts: DataFrame) -> DataFrame:
 def add_latencies(before: DataFrame, counts: DataFrame, latest_ms: int) -> DataFrame:
     """The sum of both, as LATENCIES. Hours older than HOURS_KEPT, and those of shares, are merged: start 0."""
     from_ms = f"if(from_ms < {latest_ms - HOURS_KEPT * HOUR_MS} OR {IS_SHARE}, 0, from_ms)"
-    rows = union_all(before, counts.where("messages > 0").select(before.columns)).withColumn("from_ms", F.expr(from_ms))
-    return aggregate(rows, [*QUEUE, "from_ms", "latency_ms"], "sum(messages) AS messages")
+    rows = union_all(before, counts.where("messages != 0").select(before.columns)).withColumn(
+        "from_ms", F.expr(from_ms)
+    )
+    return aggregate(rows, [*QUEUE, "from_ms", "latency_ms"], "sum(messages) AS messages").where("messages > 0")
 
 
 def with_shares(rows: DataFrame) -> DataFrame:

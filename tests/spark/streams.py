@@ -12,9 +12,10 @@ if TYPE_CHECKING:
 
 def run(spark: SparkSession, *folders: Path, output: Path, delay_ms: int = 600_000, skew_ms: int = 0) -> dict[str, Any]:
     """Returns the figures once everything is read. Continues where an earlier run with the same output ended."""
-    from spark_jobs.streaming import start
+    from spark_jobs.journal.coverage import Delays
+    from spark_jobs.stream.runner import Options, Stream
 
     names = [str(folder) for folder in folders]
-    start(spark, names, str(output), is_once=True, delay_ms=delay_ms, skew_ms=skew_ms).awaitTermination()
+    Stream(spark, str(output), Options(names, Delays(delay_ms, skew_ms))).catch_up()
     figures: dict[str, Any] = json.loads((output / "figures.json").read_text())
     return figures

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import re
 import socket
 import sqlite3
 from collections.abc import Callable
@@ -19,9 +18,17 @@ from benchmarks.running import free_port
 from spark_jobs import __main__ as audit_command
 from spark_jobs import proof, streaming
 from spark_jobs.__main__ import _arguments
-from spark_jobs.common.arguments import build_glob, check_journal_dirs
-from spark_jobs.common.errors import JobError, NoJournal, NoStore
-from spark_jobs.common.session import LARGE, PARTITION_BYTES, PARTITIONS, SMALL, SMALL_BYTES_MAX, settings_for
+from spark_jobs.common.arguments import check_journal_dirs
+from spark_jobs.common.errors import NoJournal, NoStore
+from spark_jobs.common.session import (
+    JAVA_OPTIONS,
+    LARGE,
+    PARTITION_BYTES,
+    PARTITIONS,
+    SMALL,
+    SMALL_BYTES_MAX,
+    settings_for,
+)
 from spark_jobs.report.comparison import FIGURES
 from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.stream.figures import format_gauges
@@ -324,7 +331,7 @@ def test_little_is_audited_without_waiting_for_compilers(tmp_path: Path, monkeyp
 def test_a_shuffle_has_as_many_parts_as_there_is_work(tmp_path: Path) -> None:
     with (tmp_path / "a.jsonl.gz").open("wb") as large:
         large.truncate(SMALL_BYTES_MAX)
-        assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "4"}
+        assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "4", JAVA_OPTIONS: SMALL[JAVA_OPTIONS]}
         large.truncate(100 * PARTITION_BYTES)
     assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "100"}
     (tmp_path / "a.jsonl.gz").rename(tmp_path / "unpacked.jsonl")
@@ -345,35 +352,3 @@ def test_large_counts_are_published_to_the_last_digit() -> None:
     assert format_gauges({"sent": [({"queue": 'a"b'}, 1_234_567)], "ratio": [({}, 0.125)]}) == (
         '# TYPE sent gauge\nsent{queue="a\\"b"} 1234567\n# TYPE ratio gauge\nratio 0.125\n'
     )
-
-
-@pytest.mark.parametrize(
-    ("folders", "pattern"),
-    [
-        (["/var/a"], "/var/a"),
-        (["/var/a", "/var/a/"], "/var/a"),
-        (["/var/node-2/journal", "/var/node-1/journal"], "/var/{node-1/journal,node-2/journal}"),
-        (["/a", "/b"], "/{a,b}"),
-        (["/var/node-1", "/var/node-12"], "/var/{node-1,node-12}"),
-        (["/var/a", "/var/a/b"], "/var/{a,a/b}"),
-        (["s3a://bucket/one", "s3a://bucket/two"], "s3a://bucket/{one,two}"),
-        (["/var/a:b", "/var/a:b/"], "/var/a:b"),
-        (["/var/a,b", "/var/c d%20é#"], r"/var/{a\,b,c d%20é#}"),
-    ],
-)
-def test_folders_of_a_stream_are_one_pattern(folders: list[str], pattern: str) -> None:
-    assert build_glob(folders) == pattern
-
-
-@pytest.mark.parametrize("folders", [["/a", "s3a://bucket/a"], ["s3a://one/a", "s3a://two/a"]])
-def test_folders_that_no_stream_can_read_together_are_refused(folders: list[str]) -> None:
-    with pytest.raises(JobError, match="different file systems"):
-        build_glob(folders)
-
-
-@pytest.mark.parametrize(
-    "folders", [["/var/a[x]"], ["/var/{a}"], ["/var/a*"], ["/var/a?"], [r"/var/a\b"], ["/a", "/b:c"]]
-)
-def test_folders_whose_names_no_stream_can_read_are_refused(folders: list[str]) -> None:
-    with pytest.raises(JobError, match=f"{re.escape(folders[-1])} has a path that a stream can't read"):
-        build_glob(folders)

@@ -11,7 +11,8 @@ import pytest
 from spark_jobs.common import files
 from spark_jobs.common.arguments import check_journal_dirs, lock_output
 from spark_jobs.common.errors import JobError, NoJournal
-from spark_jobs.journal.files import UnreadableFiles, find_abandoned_files, find_hidden_files
+from spark_jobs.journal.compaction import compact
+from spark_jobs.journal.files import find_abandoned_files
 
 
 def use_files(folder, behind):
@@ -41,7 +42,7 @@ def test_files_at_a_url_are_written_replaced_read_and_removed(mounted, tmp_path)
     use_files(mounted, tmp_path)
 
 
-def test_files_that_spark_skips_are_found_at_a_url_too(mounted, tmp_path):
+def test_files_that_spark_skips_are_found_at_a_url_too(spark, mounted, tmp_path):
     assert files.find(mounted, "*") == files.find(f"{mounted}/none", "*") == []
     line = json.dumps({"node": "a", "incarnation": "1", "event": "alive", "at_ms": [5]}).encode() + b"\n"
     (tmp_path / "killed.jsonl.open").write_bytes(line)
@@ -49,9 +50,9 @@ def test_files_that_spark_skips_are_found_at_a_url_too(mounted, tmp_path):
     (tmp_path / "_hidden.jsonl.gz").write_bytes(gzip.compress(line))
     (tmp_path / "empty.jsonl.gz").touch()
 
-    assert find_hidden_files([mounted]) == {f"{mounted}/_hidden.jsonl.gz"}
-    unread = [gap.path for gap in UnreadableFiles([mounted]).gaps()]
-    assert unread == [f"{mounted}/_hidden.jsonl.gz", f"{mounted}/empty.jsonl.gz"]
+    read = compact(spark, [one.key for one in files.list_files(mounted, "*.gz")], f"{mounted}/out", f"{mounted}/stage")
+    bad = {file.path.removeprefix(mounted): file.bad for file in read.summaries}
+    assert bad == {"/good.jsonl.gz": 1, "/_hidden.jsonl.gz": 1, "/empty.jsonl.gz": 0}
     assert [(gap.node, gap.path) for gap in find_abandoned_files([mounted], 6)] == [
         ("a", f"{mounted}/killed.jsonl.open")
     ]

@@ -15,13 +15,13 @@ import pytest
 from spark_jobs.audit import ROWS_SHOWN, Audit
 from spark_jobs.checks.findings import Totals
 from spark_jobs.checks.reconcile import Reconciled
-from spark_jobs.checks.verdict import decide_verdict
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 from spark_jobs.report.comparison import NoFigures, read_figures
 from spark_jobs.report.groups import render_groups
 from spark_jobs.report.html import Series, bars, lines, number
 from spark_jobs.report.page import write_report
 from spark_jobs.report.times import fill_empty_spans, format_time
+from tests.spark.verdicts import decide, tally
 
 HOSTILE = "<script>alert(1)</script>\"'&"
 
@@ -75,7 +75,7 @@ def found(*, has_gap: bool = False) -> Audit:
         "redeliveries": [{"reason": "timeout ran out", "count": 1}],
         "findings": [finding],
     }
-    return Audit(totals, decide_verdict(totals, integrity, is_drained=True), integrity, tables)
+    return Audit(totals, decide(totals, integrity, is_drained=True), integrity, tables)
 
 
 @pytest.mark.parametrize("has_gap", [False, True])
@@ -265,7 +265,8 @@ def test_numbers_are_short(value: float, text: str) -> None:
 @pytest.mark.parametrize("has_gap", [False, True])
 def test_findings_over_a_gap_are_only_apparent(tmp_path: Path, has_gap: bool) -> None:
     audit = found(has_gap=has_gap)
-    audit = replace(audit, totals=replace(audit.totals, found={"lost": 6}))
+    audit = replace(audit, totals=replace(audit.totals, found={"unexpected": 6}))
+    audit = replace(audit, tallies=tally(audit.totals, audit.integrity, is_drained=True))
 
     page = Path(write_report(audit, str(tmp_path), title="t", command="c")).read_text()
 

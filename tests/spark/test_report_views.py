@@ -12,13 +12,13 @@ import pytest
 from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import EXAMPLES_MAX, Kind
 from spark_jobs.checks.reconcile import Reconciled
-from spark_jobs.checks.verdict import decide_verdict
 from spark_jobs.report.comparison import NoFigures, read_figures
 from spark_jobs.report.findings import MEANINGS, judge_kind
 from spark_jobs.report.page import write_report
 from spark_jobs.views import Differences, Load, Views
 from spark_jobs.workload import cqs_table
 from tests.spark.test_report import HOSTILE, Tags, found, summary, words
+from tests.spark.verdicts import decide, tally
 
 AT_MS = 1_790_030_400_250
 LOAD = Load(cqs_table(50).scaled(2_000), 30_000, ["http://a"], 2_000, 5.0, 2_010, 6.0)
@@ -33,7 +33,8 @@ def view(kinds=None, *, has_gap=False, is_drained=True, store=None, **figures) -
     base, kinds = found(has_gap=has_gap), dict(kinds or {})
     rows = [example(kind, index) for kind, count in sorted(kinds.items()) for index in range(min(count, EXAMPLES_MAX))]
     totals = replace(base.totals, duplicates=kinds.pop("duplicate", 0), found=kinds, **figures)
-    verdict = decide_verdict(totals, base.integrity, is_drained=is_drained, store=store)
+    verdict = decide(totals, base.integrity, is_drained=is_drained, store=store)
+    base = replace(base, tallies=tally(totals, base.integrity, is_drained=is_drained))
     return replace(base, totals=totals, verdict=verdict, store=store, tables=base.tables | {"findings": rows})
 
 

@@ -11,7 +11,7 @@ from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.pruning import RETENTION_MS, TimeRange
-from spark_jobs.journal.recent import MARGIN_MS, UPLOAD_S_MAX, await_uploads, find_oldest_ms, list_keys
+from spark_jobs.journal.recent import MARGIN_MS, UPLOAD_S_MAX, await_uploads, find_oldest_ms, list_uploads
 from tests.spark.golden import Golden, store_rows
 
 FILE_AGE_MS = 600_000
@@ -49,6 +49,10 @@ class Servers(Golden):
         self.node.oldest_of_all(oldest_ms)
         self.finish_files()
         self.upload()
+
+
+def list_keys(*arguments):
+    return [entry.key for entry in list_uploads(*arguments)]
 
 
 @pytest.fixture
@@ -129,5 +133,5 @@ def test_recent_hours_give_the_verdict(spark, servers, tmp_path, monkeypatch, fa
 
     assert (found.verdict.state, found.totals.acknowledged) == (state, 3), found.verdict
     assert fault is None or found.totals.of(fault) == 1
-    has_read_all = len(list(tmp_path.glob("out/*/journal/*"))) == len(list(servers.archive.list_all()))
+    has_read_all = len(found.integrity.kept) == len(list(servers.archive.list_all()))
     assert has_read_all == (fault is Kind.RESURRECTED)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from spark_jobs.checks.findings import EXAMPLES_MAX, select_examples, time_text
+from spark_jobs.checks.findings import EXAMPLES_MAX, select_examples
+from spark_jobs.checks.window import format_exactly
 
 pytestmark = pytest.mark.extended
 
@@ -19,7 +20,7 @@ def test_many_duplicates_do_not_push_out_the_one_loss(spark):
     ]
 
 
-def test_time_that_is_no_date_is_told_as_it_is(spark):
-    times = spark.sql(f"VALUES (1790030400250), ({1 << 62}), (-{1 << 62})").selectExpr(time_text("col1"))
+def test_time_that_is_no_date_is_told_as_it_is():
+    texts = map(format_exactly, (1790030400250, 1 << 62, -1 << 62))
 
-    assert [text for (text,) in times.collect()] == ["2026-09-21 22:40:00.250 UTC", f"{1 << 62} ms", f"-{1 << 62} ms"]
+    assert list(texts) == ["2026-09-21 22:40:00.250 UTC", f"{1 << 62} ms", f"-{1 << 62} ms"]

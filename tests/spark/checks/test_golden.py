@@ -11,7 +11,6 @@ from pyspark.sql import SparkSession
 
 from cqs.ids import text_of
 from spark_jobs.audit import Audit
-from spark_jobs.checks.loss import CORRUPTED
 from spark_jobs.checks.verdict import State
 from spark_jobs.common.session import LARGE
 from tests.spark.everything import FAULTS, play_everything
@@ -162,13 +161,3 @@ def test_each_kind_has_examples_whose_times_are_dates(played: Played) -> None:
     assert set(details) == set(played.golden.planted)
     assert re.fullmatch(f"gone at {date}", details["resurrected"])
     assert re.fullmatch(f"hidden until {date}, then .+", details["hidden too short"])
-
-
-def test_one_changed_delivery_is_corruption_although_another_was_intact(spark: SparkSession) -> None:
-    deliveries = (
-        "VALUES ('b', 'b', 'b'), ('b', 'a', 'b'), ('b', 'b', 'c') AS t(md5, received_md5_min, received_md5_max)"
-    )
-
-    rows = spark.sql(f"SELECT {CORRUPTED.condition} FROM {deliveries}").collect()
-
-    assert [row[0] for row in rows] == [False, True, True]

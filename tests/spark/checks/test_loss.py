@@ -17,10 +17,11 @@ from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.figures import FATES
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.reconcile import Reconciled
-from spark_jobs.checks.verdict import State, Verdict, decide_verdict
+from spark_jobs.checks.verdict import State, Verdict
 from spark_jobs.journal.pruning import RETENTION_MS
-from tests.spark.following import find_losses, follow
+from tests.spark.following import follow, list_findings
 from tests.spark.golden import Golden, store_rows
+from tests.spark.verdicts import decide
 
 HOUR_MS = 3_600_000
 SKEW_MS = 5_000
@@ -118,7 +119,7 @@ def judge_queue(found: Audit, queue: str) -> tuple[dict[str, int], Verdict]:
     lost = [row["address"] for row in rows if row["kind"] in (Kind.LOST, Kind.NOT_RECEIVED)]
     totals = Totals(**{name: row[name] for name in FATES}, found=kinds, lost_twice=len(lost) - len(set(lost)))
     store = found.store and Reconciled(lost=kinds.get(Kind.LOST, 0))
-    return kinds, decide_verdict(totals, found.integrity, is_drained=True, store=store)
+    return kinds, decide(totals, found.integrity, is_drained=True, store=store)
 
 
 def detail_in(found: Audit, queue: str) -> str:
@@ -192,7 +193,7 @@ def test_what_nobody_sent_has_three_excuses(spark: SparkSession, tmp_path: Path)
     golden.close()
     stored = store_rows(spark, [(queue, one) for one in (old, answered, doubtful, stranger)])
 
-    found = find_losses(follow(spark, tmp_path, stored=stored), ms_of(answered.address), has_store=True)
+    found = list_findings(follow(spark, tmp_path, stored=stored, began_ms=ms_of(answered.address)))
 
     kinds = (old, "older than the journal"), (stranger, "orphan"), (lost, "lost")
     assert found == [(text_of(message.address), kind) for message, kind in kinds]
@@ -212,4 +213,4 @@ def test_message_that_is_not_due_when_its_queue_is_last_asked_is_not_lost(spark:
     golden.close()
 
     kinds = (due, "not received"), (delayed, "not due yet"), (never_asked, "not received"), (later, "not due yet")
-    assert find_losses(follow(spark, tmp_path)) == [(text_of(message.address), kind) for message, kind in kinds]
+    assert list_findings(follow(spark, tmp_path)) == [(text_of(message.address), kind) for message, kind in kinds]

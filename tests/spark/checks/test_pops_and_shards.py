@@ -124,7 +124,7 @@ def test_store_tells_what_a_killed_node_has_popped_and_explains_no_other_loss(sp
 
     async def play():
         await run.play()
-        await run.lose(await run.bench.create("ordinary"), Kind.LOST)
+        await run.lose(await run.bench.create("ordinary"), Kind.PERHAPS_ENDED, loss.IN_A_GAP)
         await run.lose(await run.bench.create("never-popped", SINGLE), Kind.LOST_TO_POP, loss.UNRECORDED)
         run.stored.append((run.queue, await run.send(run.queue)))
 
@@ -134,4 +134,4 @@ def test_store_tells_what_a_killed_node_has_popped_and_explains_no_other_loss(sp
 
     found = run.audit(spark)
 
-    assert (found.verdict.state, found.store.lost) == (State.UNPROVEN, 1)
+    assert (found.verdict.state, found.statement.undecided) == (State.UNPROVEN, 1)

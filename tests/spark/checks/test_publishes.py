@@ -16,12 +16,13 @@ from cqs.queue import Redrive
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.publishes import Publishes
-from spark_jobs.checks.verdict import State, decide_verdict
+from spark_jobs.checks.verdict import State
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 from spark_jobs.report import write_report
 from tests.spark import streams
 from tests.spark.golden import store_rows
+from tests.spark.verdicts import decide
 from tests.unit.journal.publishing import Publishing, arn_of
 from tests.unit.service.moves.dead_letters import bury
 from tests.unit.service.topics.publishing import create_topic, recover
@@ -157,7 +158,7 @@ def test_missing_events_may_explain_a_copy_without_a_send_and_a_missing_node_doe
     }
     publishes = Publishes(**counts, topics=[], drops=[], not_sent=[{"detail": "publish p to t", "queue": "q"}])
 
-    verdict = decide_verdict(totals, integrity, is_drained=True, publishes=publishes)
+    verdict = decide(totals, integrity, is_drained=True, publishes=publishes)
 
     assert verdict.state is state
     assert any("not sent (first: publish p to t, for the queue q)" in reason for reason in verdict.reasons)

@@ -42,7 +42,7 @@ class Played:
         rules = Rules(has_all_nodes=True)
         self.audit = audit(spark, [str(folder / "journal")], str(folder / "audit"), rules)
         self.streamed = run(spark, folder / "journal", output=folder / "live")
-        self.carried = spark.read.parquet(str(folder / "live" / "states" / "0" / "carried")).collect()
+        self.carried = spark.read.parquet(str(folder / "live" / "states" / "0" / "open")).collect()
         self.queues: dict[str, dict[str, Any]] = {row["queue"]: row for row in self.audit.tables["queues"]}
 
     def _left_state(self) -> None:
@@ -179,7 +179,7 @@ def played(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pla
 def test_what_was_received_and_has_no_end_is_told(played: Played) -> None:
     assert played.queues["held"]["held"] == SENDS
     assert any(reason.startswith(f"{SENDS + 1} messages were received and never deleted") for reason in told(played))
-    assert any("received and never deleted" in reason for reason in played.streamed["verdict"]["reasons"])
+    assert sum(one["queue"] == "held" for one in played.streamed["statement"]["examples"]) == SENDS
 
 
 @pytest.mark.parametrize("name", ["deleted", "purged"])

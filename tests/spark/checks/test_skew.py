@@ -10,14 +10,12 @@ from cqs.ids import text_of
 from cqs.journal.options import JournalOptions
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from spark_jobs.checks.deliveries import hidden_too_short, resurrected, select_redeliveries
-from spark_jobs.checks.fifo import build_timeline, check_timeline
-from tests.spark.following import follow
+from tests.spark.following import follow, list_findings
 from tests.spark.golden import Golden, receipt_of
 
 
-def count(rule, messages, skew_ms=0):
-    return select_redeliveries(messages, skew_ms).where(rule(skew_ms).condition).count()
+def count(kind, judged):
+    return [found for _, found in list_findings(judged)].count(kind)
 
 
 def test_message_shown_by_a_node_whose_clock_is_ahead_was_hidden_long_enough(
@@ -35,8 +33,8 @@ def test_message_shown_by_a_node_whose_clock_is_ahead_was_hidden_long_enough(
     other.finish()
     golden.close()
 
-    assert count(hidden_too_short, follow(spark, tmp_path)) == 1
-    assert count(hidden_too_short, follow(spark, tmp_path, 50), 50) == 0
+    assert count("hidden too short", follow(spark, tmp_path)) == 1
+    assert count("hidden too short", follow(spark, tmp_path, 50)) == 0
 
 
 def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSession, tmp_path: Path) -> None:
@@ -54,10 +52,8 @@ def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSessi
     other.finish()
     golden.close()
 
-    messages = follow(spark, tmp_path, 50)
-
-    assert (count(resurrected, messages), count(resurrected, messages, 50)) == (3, 0)
-    assert check_timeline(build_timeline(messages, 50), 100).count() == 0
+    assert count("resurrected", follow(spark, tmp_path)) == 3
+    assert list_findings(follow(spark, tmp_path, 50)) == []
 
 
 def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> None:
@@ -73,8 +69,9 @@ def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> No
     golden.node.deleted(orders, [first.address])
     golden.close()
 
-    messages = follow(spark, tmp_path)
+    judged = follow(spark, tmp_path)
 
-    assert count(resurrected, messages) == 2
-    stepped = {row.address: row.stepped_ms for row in messages.collect()}
+    assert count("resurrected", judged) == 2
+    assert judged.skew_ms == 500
+    stepped = {row.address: row.stepped_ms for row in judged.messages.collect()}
     assert stepped == {text_of(first.address): 500, text_of(again.address): None}

@@ -17,7 +17,7 @@ from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.verdict import State, format_verdict_line
 from spark_jobs.checks.window import Window
-from spark_jobs.journal.files import copy_open_files, find_lagging_files
+from spark_jobs.journal.files import find_lagging_files
 from spark_jobs.journal.integrity import FileSummary, GapKind, Integrity, check_integrity
 from spark_jobs.journal.pruning import TimeRange
 from spark_jobs.stores.live import (
@@ -193,20 +193,6 @@ def test_window_that_ends_too_late_is_refused() -> None:
     with pytest.raises(BadWindow, match="is after --until"):
         asked(since=parse_time("1h"), until=parse_time("2h")).window(NOW_MS, None)
     assert asked(until=parse_time("35s")).window(NOW_MS, None).until_ms == NOW_MS - 35_000
-
-
-def test_files_that_are_written_are_copied_in_whole_lines(tmp_path: Path) -> None:
-    folders = [tmp_path / name for name in ("one", "two", "three")]
-    for folder in folders:
-        folder.mkdir()
-    (folders[0] / "a.jsonl.open").write_text('{"v":2}\n{"v"')
-    (folders[0] / "b.jsonl.gz").write_text("finished")
-    (folders[1] / "a.jsonl.open").write_text("{}\n")
-
-    found = copy_open_files([*map(str, folders), "hdfs://journals"], f"{tmp_path}/stage")
-
-    assert found == [str(tmp_path / "stage" / name) for name in ("0", "1")]
-    assert {path.name: path.read_text() for path in Path(found[0]).iterdir()} == {"a.jsonl.open": '{"v":2}\n'}
 
 
 def test_what_a_process_has_not_written_yet_is_waited_for(tmp_path: Path) -> None:

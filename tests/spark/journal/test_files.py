@@ -3,13 +3,12 @@ were killed and not started again, and those of which Spark can't read a line.""
 
 from __future__ import annotations
 
-import gzip
 from pathlib import Path
 
 import pytest
 from pyspark.sql import SparkSession
 
-from spark_jobs.journal.files import UnreadableFiles, find_abandoned_files
+from spark_jobs.journal.files import find_abandoned_files
 from spark_jobs.journal.integrity import GapKind
 from tests.spark.golden import Golden
 from tests.spark.streams import run
@@ -50,28 +49,6 @@ def test_file_that_was_given_up_is_none_while_its_server_writes_another(tmp_path
     golden.flush()
 
     assert find_abandoned_files([str(tmp_path)], golden.clock.now_ms() + 1) == []
-
-
-@pytest.mark.parametrize(
-    "junk", [b"", b"hello", gzip.compress(b"", mtime=0), gzip.compress(b"x" * 10_000, mtime=0)[:20]]
-)
-def test_finished_file_without_a_line_that_can_be_read_is_a_gap(tmp_path: Path, junk: bytes) -> None:
-    (tmp_path / "sound.jsonl.gz").write_bytes(gzip.compress(b"{}\n"))
-    (tmp_path / "junk.jsonl.gz").write_bytes(junk)
-    unread = UnreadableFiles([str(tmp_path)])
-
-    for _ in range(2):
-        [gap] = unread.gaps()
-        assert (gap.kind, gap.path, gap.lines) == (GapKind.UNREADABLE, f"file:{tmp_path}/junk.jsonl.gz", None)
-
-    (tmp_path / "junk.jsonl.gz").write_bytes(gzip.compress(b"{}\n"))
-    assert unread.gaps() == []
-
-
-def test_finished_file_that_spark_takes_for_hidden_is_a_gap(tmp_path: Path) -> None:
-    (tmp_path / "_node.jsonl.gz").write_bytes(gzip.compress(b"{}\n"))
-
-    assert [gap.kind for gap in UnreadableFiles([str(tmp_path)]).gaps()] == [GapKind.UNREADABLE]
 
 
 @pytest.mark.extended

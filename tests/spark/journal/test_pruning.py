@@ -42,7 +42,6 @@ def test_files_before_the_last_one_that_was_finished_too_early_are_not_read() ->
     found = prune_files(hours, TimeRange(from_ms=START_MS + 4 * HOUR_MS))
 
     assert sorted(found.paths) == files[:2]
-    assert found.spans == [(files[0], files[1])]
     assert [*found.firsts, *found.lasts] == [files[2]]
     assert unread(hours) == []
 

@@ -93,7 +93,7 @@ def test_files_that_can_not_be_read_to_their_end_are_told_by_name(spark: SparkSe
         whole.name: GapKind.DAMAGED,
         empty.name: GapKind.UNREADABLE,
         cut.name: GapKind.TORN,
-        garbled.name: GapKind.UNREADABLE,
+        garbled.name: GapKind.TORN,
         **{path.name: GapKind.NO_END for path in killed_paths},
     }
 
@@ -245,7 +245,7 @@ def test_files_of_two_nodes_joined_into_one_are_read_beside_one_of_them(
     assert count == journal.events.count() == 2 * SENDS
 
 
-def test_unpacked_file_is_read_and_a_hidden_one_is_missed(spark: SparkSession, tmp_path: Path) -> None:
+def test_unpacked_file_and_one_that_spark_would_hide_are_read(spark: SparkSession, tmp_path: Path) -> None:
     folder = tmp_path / "a [journal] {1,2}"
     a, b = play_two(folder)
     a.with_suffix("").write_bytes(gzip.decompress(a.read_bytes()))
@@ -254,10 +254,7 @@ def test_unpacked_file_is_read_and_a_hidden_one_is_missed(spark: SparkSession, t
 
     count, journal = sends(spark, folder)
 
-    assert count == SENDS
-    assert [(gap.kind, Path(gap.path).name) for gap in journal.integrity.gaps] == [
-        (GapKind.UNREADABLE, f"_{b.name}"),
-    ]
+    assert (count, journal.integrity.gaps) == (2 * SENDS, [])
     assert node_name("_.api") == "api"
 
 

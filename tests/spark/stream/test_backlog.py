@@ -38,4 +38,4 @@ def test_parked_messages_are_counted_consumed_purged_lost_and_overtaken(spark, t
 
     assert [later["totals"][name] for name in names] == [200, 53, 50, 95, 2, 0]
     assert [(row["tenant"], row["acknowledged"]) for row in later["tenants"]] == [("g", 200)]
-    assert len(first & list_files()) == 12
+    assert len(first & list_files()) == 8

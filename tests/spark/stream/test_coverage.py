@@ -1,5 +1,5 @@
 """The stream's watermark and gaps, without Spark. A message that is gone without an end is called lost if it was last
-seen after `find_doubted_ms`, and nothing is proven beside a gap."""
+seen after every doubt, and nothing is proven beside a gap."""
 
 import random
 from dataclasses import dataclass, replace
@@ -8,9 +8,10 @@ import msgspec
 import pytest
 
 from cqs.runs import Run, encode_runs
+from spark_jobs.journal import coverage
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
-from spark_jobs.stream import coverage
 from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
+from spark_jobs.stream.migration import open_state
 
 FILE_MS, DELAY_MS, YEAR_MS = 30_000, 90_000, 365 * 86_400_000
 DELAYS = coverage.Delays(DELAY_MS)
@@ -43,8 +44,15 @@ class Stream:
         then = coverage.rewind(self.now, DELAYS, time_of(turn))
         unread = coverage.select_unread(then.files, files)
         self.now = coverage.advance(then, unread, DELAYS, time_of(turn), lambda _: found)
-        self.gaps = coverage.list_gaps(self.now, DELAY_MS)
-        self.doubted_ms = coverage.find_doubted_ms(coverage.select_settled(self.gaps, self.now), self.now)
+        self.gaps = self.now.gaps
+        self.doubted_ms = max(
+            (
+                one.until_ms
+                for one in self.now.list_doubts()
+                if one.kind != "clock" and one.from_ms <= self.now.settled_ms
+            ),
+            default=0,
+        )
 
 
 def play(rng, troubled_turns, turns):
@@ -90,7 +98,7 @@ def test_troubles_give_no_false_proof_no_false_loss_and_no_lasting_doubt(seeds):
             if hidden:
                 assert stream.gaps, f"seed {seed}: proven, although the send of a lost message may be unread"
                 assert stream.doubted_ms >= min(max(hidden), stream.now.settled_ms), f"seed {seed}: a false loss"
-        assert stream.doubted_ms <= time_of(28) < stream.now.settled_ms == time_of(46), f"seed {seed}: blind"
+        assert stream.doubted_ms <= time_of(28) < stream.now.settled_ms == time_of(48), f"seed {seed}: blind"
         assert bool(stream.gaps) == bool(absent), seed
 
 
@@ -126,11 +134,11 @@ def test_old_open_file_is_no_gap_once_its_lines_are_read():
 
 def test_unreadable_file_is_a_gap_of_fixed_length_until_it_is_read(tmp_path):
     stream, server = Stream(), Server("a")
-    junk, directory = Gap(GapKind.UNREADABLE, "", "", "b.1", None, None, None), StateDirectory(None, str(tmp_path))
+    junk, directory = Gap(GapKind.UNREADABLE, "", "", "b.1", None, None, None), StateDirectory(None, str(tmp_path), 0)
     for turn, found in ((1, [junk]), (2, [junk]), (3, [])):
         stream.read(turn, server.write(turn), found=found)
         directory.write_metadata(stream.now)
-        stream.now = directory.read_metadata()
+        stream.now = open_state(None, str(tmp_path), DELAY_MS)[1]
         assert stream.gaps == [replace(junk, until_ms=time_of(1))]
 
     stream.read(3, Server("b").write(1, is_last=True))
@@ -139,7 +147,7 @@ def test_unreadable_file_is_a_gap_of_fixed_length_until_it_is_read(tmp_path):
 
 def test_stored_mark_in_the_future_comes_back():
     stream = Stream()
-    stream.now = StateMetadata(**dict.fromkeys(("latest_ms", "mark_ms", "settled_ms", "doubted_ms"), 2 * YEAR_MS))
+    stream.now = StateMetadata(**dict.fromkeys(("latest_ms", "mark_ms", "settled_ms"), 2 * YEAR_MS))
     stream.read(5, Server("a").write(5))
 
     assert (stream.now.settled_ms, stream.doubted_ms) == (time_of(2), time_of(5))

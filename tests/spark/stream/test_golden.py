@@ -4,12 +4,13 @@ for each piece, once after a crash and once with another delay. The figures equa
 from __future__ import annotations
 
 import gzip
-import json
 import shutil
+import zlib
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from pyspark.sql import SparkSession
 
 from cqs.journal.files import find_files
@@ -21,6 +22,7 @@ from tests.spark.at_random import QUEUES, play_at_random
 from tests.spark.everything import FAULTS, play_everything
 from tests.spark.golden import Golden
 from tests.spark.oracle import order
+from tests.spark.streams import run
 from tests.unit.journal.bench import lines_of
 
 pytestmark = pytest.mark.extended
@@ -53,29 +55,25 @@ class Stream:
         self._fed = 0
 
     def feed(self, until_ms: int = 1 << 62, lag_ms: int = 0, delay_ms: int = DELAY_MS) -> dict[str, Any]:
-        from spark_jobs.streaming import start
 
         self._fed += 1
         for name, lines in self._lines.items():
             mark_ms = until_ms - (lag_ms if name.startswith("node-b.") else 0)
             own = [line for line in lines if line.at_ms <= mark_ms]
+            if own and own[-1].event == "closed":
+                checksum = sum(zlib.crc32(encode_line(line)) for line in own[:-1])
+                own[-1] = replace(own[-1], count=len(own) - 1, checksum=checksum)
             if own:
                 (self._here / name.replace(".jsonl", f"-{self._fed}.jsonl")).write_bytes(
                     gzip.compress(b"\n".join(map(encode_line, own)))
                 )
             self._lines[name] = lines[len(own) :]
-        start(self._spark, [str(self._here)], str(self.output), is_once=True, delay_ms=delay_ms).awaitTermination()
-        told: dict[str, Any] = json.loads((self.output / "figures.json").read_text())
-        return told
+        return run(self._spark, self._here, output=self.output, delay_ms=delay_ms)
 
     def crash(self) -> None:
-        """Simulates a crash while the last batch wrote its state: the batch is not committed and runs again."""
-        number = max(int(path.name) for path in (self.output / "states").iterdir())
-        for name in (str(number), f".{number}.crc"):
-            (self.output / "checkpoint" / "commits" / name).unlink(missing_ok=True)
-        for name in ("open", "totals", "memory.json"):
-            path = self.output / "states" / str(number) / name
-            path.unlink() if path.is_file() else shutil.rmtree(path)
+        """Leaves what a crash does while the next batch writes its state."""
+        [latest] = (self.output / "states").iterdir()
+        shutil.copytree(latest, latest.with_name(str(int(latest.name) + 1)), ignore=shutil.ignore_patterns("*.json"))
 
 
 class Streamed:
@@ -174,8 +172,7 @@ def test_state_keeps_what_may_still_come(streamed: Streamed) -> None:
 
 
 def test_command_ends_with_the_verdict_and_its_code(streamed: Streamed, capsys: pytest.CaptureFixture[str]) -> None:
-    """Unproven in spite of its faults: `Stream.feed` writes the files anew, so their checksums differ."""
-    assert say_verdict(f"{streamed.output}/figures.json") == 3
-    assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: unproven figures ")
+    assert say_verdict(f"{streamed.output}/figures.json") == 1
+    assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: violated figures ")
     with pytest.raises(JobError, match="No finished journal file"):
         say_verdict(f"{streamed.output}/none.json")

@@ -76,7 +76,7 @@ class Troubled(Servers):
 
 def test_loss_and_violation_after_troubles_are_certain(spark, tmp_path, monkeypatch):
     servers = Troubled(spark, tmp_path, seed=7)
-    monkeypatch.setattr("spark_jobs.stream.batch.time", lambda: servers.clock.now_ms() / 1_000)
+    monkeypatch.setattr("spark_jobs.stream.runner.time", lambda: servers.clock.now_ms() / 1_000)
     troubles = [servers.lose_disk, servers.leave_copies, servers.run_ahead, servers.write_another_version]
     troubles += [servers.write_junk, servers.sample, servers.deliver_late]
     for trouble in servers.rng.sample(troubles, len(troubles)):

@@ -1,0 +1,120 @@
+"""What is known besides the events of a message, and the status that this gives a finding.
+
+A finding depends on the journal from one time until another, and only what is missing in between can excuse it:
+
+    ── a sent ── a is gone ── b sent ──┬─── gap ───┬── c sent ── b and c are gone ──►     a, c: lost    b: undecided
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+from cqs.faults import Fault, Redelivery
+from cqs.statement import Status
+from spark_jobs.checks.findings import Kind
+from spark_jobs.checks.window import Window
+from spark_jobs.journal.integrity import CHANGED, NEVER_MS, FileSummary, Gap, GapKind
+from spark_jobs.journal.pruning import RETENTION_MS
+
+LOGGED_LATE_MS = 10_000
+"""An end is logged at most so long after its message has left the store."""
+ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
+"""Every store keeps messages at least this long, whatever the clocks of its nodes say."""
+CLOCKS, MISSING_NODE = "a difference between clocks", "the absence of a node's journal"
+_SELF_EVIDENT = {Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE, Kind.STORED_CORRUPTED}
+_EXCUSED = {
+    **dict.fromkeys(("gap", "kill"), set(Kind) - _SELF_EVIDENT),
+    "damage": set(Kind),
+    "node": set(Kind) - _SELF_EVIDENT - {Kind.NOT_SENT},
+    "clock": {Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS},
+}
+DoubtKind = Literal["gap", "kill", "damage", "node", "clock"]
+
+
+class Doubt(NamedTuple):
+    """A time for which the journal may be wrong. A missing node and differing clocks are only inferred."""
+
+    kind: DoubtKind
+    text: str
+    from_ms: int
+    until_ms: int
+
+    @property
+    def is_gap(self) -> bool:
+        return self.kind not in ("node", "clock")
+
+
+class Judgement(NamedTuple):
+    """The fields of a Finding that say what it means."""
+
+    found_ms: int
+    status: Status
+    cause: str = ""
+    cause_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Evidence:
+    """The circumstances under which messages are judged."""
+
+    began_ms: int = 0
+    """When the journal began."""
+    forgotten_ms: int = -1
+    """The stream may no longer have the earlier steps of a message that was sent until this time."""
+    dropped_ms: int = 0
+    """The store may have dropped by itself what was sent before this."""
+    settled_ms: int = NEVER_MS
+    """Files that are still to come may explain what was found after this."""
+    recorded_ms: int = NEVER_MS
+    """The servers' records of the oldest message count until this time."""
+    read_ms: int = NEVER_MS
+    """When the store was read, or the queues were drained."""
+    skew_ms: int = 0
+    has_store: bool = False
+    is_drained: bool = False
+    is_live: bool = False
+    """The servers may go on, and so may show what becomes of an open message."""
+    window: Window | None = None
+    doubts: Sequence[Doubt] = ()
+    faults: Sequence[Fault] = ()
+
+    def judge(self, kind: Kind, since_ms: int, found_ms: int, delivery: Redelivery | None = None) -> Judgement:
+        """Judges an apparent violation that rests on the events between both times. Faults explain only deliveries."""
+        for fault in reversed(self.faults):
+            if delivery and fault.allows(delivery, self.skew_ms):
+                return Judgement(found_ms, Status.EXPLAINED, fault.describe(), fault.from_ms)
+        if found_ms > self.settled_ms and kind not in (Kind.CORRUPTED, Kind.POPPED_TWICE):
+            return Judgement(found_ms, Status.PENDING)
+        for doubt in self.doubts:
+            if kind in _EXCUSED[doubt.kind] and self._touches(doubt, since_ms, found_ms):
+                return Judgement(found_ms, Status.UNDECIDED, doubt.text, doubt.from_ms if doubt.is_gap else 0)
+        return Judgement(found_ms, Status.VIOLATION)
+
+    def has_kill(self, since_ms: int, until_ms: int) -> bool:
+        """Whether a server's last events are missing between both times."""
+        return any(doubt.kind == "kill" and self._touches(doubt, since_ms, until_ms) for doubt in self.doubts)
+
+    def list_boundaries(self) -> list[int]:
+        """Lists the times across which a later record of the oldest message can't stand for an earlier one."""
+        times = {doubt.from_ms - self.skew_ms - LOGGED_LATE_MS for doubt in self.doubts}
+        return sorted(times | {self.window.since_ms if self.window else 0})
+
+    def _touches(self, doubt: Doubt, since_ms: int, until_ms: int) -> bool:
+        return since_ms <= doubt.until_ms + self.skew_ms and doubt.from_ms - self.skew_ms - LOGGED_LATE_MS <= until_ms
+
+
+def list_doubts(gaps: Iterable[Gap], summaries: Iterable[FileSummary]) -> list[Doubt]:
+    """Lists the times of these gaps, and those in which a server sampled its messages."""
+    spans: dict[tuple[str, str], list[int]] = {}
+    for file in summaries:
+        if file.sampled > 1:
+            spans.setdefault((file.node, file.incarnation), []).extend((file.first_ms, file.last_ms))
+    doubts = [Doubt("gap", f"the sampled journal of {node}", min(ms), max(ms)) for (node, _), ms in spans.items()]
+    for gap in gaps:
+        is_end = gap.kind in (GapKind.NO_END, GapKind.NO_LAST)
+        kind: DoubtKind = "damage" if gap.kind in CHANGED else "kill" if is_end else "gap"
+        text = f"the crash of {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
+        doubts.append(Doubt(kind, text, gap.from_ms or 0, gap.until_ms or NEVER_MS))
+    return sorted(set(doubts), key=lambda doubt: (doubt.from_ms, doubt))

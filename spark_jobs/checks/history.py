@@ -1,0 +1,244 @@
+"""The history of one message: its steps in order of time, and the row that sums them up.
+
+A message is identified by its address, which never changes; a move to another queue ends one message and begins
+another. A receive whose message was given back does not count, and a repeat with the same attempt id (the same receive
+number) is the same delivery.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import pairwise
+from typing import NamedTuple
+
+import msgspec
+
+from cqs.events import EventName
+from cqs.statement import WINDOW_MS, Status
+from spark_jobs.checks.evidence import Evidence, Judgement
+from spark_jobs.checks.findings import Finding, Kind
+from spark_jobs.checks.queues import QueueFacts
+from spark_jobs.journal.tables import ARRIVED, CHANGES, ENDS, RECEIVES, SENDS, STORED, Step, to_arrow
+
+GONE_MS = 60_000
+"""A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
+FROM_SEND = ("uid", "account", "queue", "generation", "tenant", "sequence", "run", "sender", "index", "shard")
+"""The fields that a message has from its send, or else from any other step."""
+
+
+class Repeat(NamedTuple):
+    """A delivery after a message's first (`spark_jobs.checks.deliveries`)."""
+
+    received_ms: int
+    reason: str
+
+
+class TimelineStep(NamedTuple):
+    """A step on the timeline of a FIFO group (`spark_jobs.checks.fifo`)."""
+
+    event: str
+    time_ms: int
+    is_send: bool
+    receive_number: int
+    at_ms: int
+    number: int
+    sequence: int
+    call: str
+    until_ms: int
+    received_ms: int
+
+
+class Message(msgspec.Struct, kw_only=True, gc=False):
+    """The row of one message. A time is None if it did not happen."""
+
+    uid: int = 0
+    address: str = ""
+    account: str = ""
+    queue: str = ""
+    generation: int = 0
+    is_fifo: bool = False
+    tenant: str = ""
+    sequence: int = 0
+    run: str = ""
+    sender: str = ""
+    index: int = -1
+    is_known: bool = False
+    """Its send or arrival is in the journal."""
+    is_arrival: bool = False
+    md5: str | None = None
+    """As it was sent. Like the later checksums, it is given only if one of them differs."""
+    sent_ms: int | None = None
+    visible_ms: int | None = None
+    deliveries: int = 0
+    first_place: int | None = None
+    first_received_ms: int | None = None
+    received_md5_min: str | None = None
+    received_md5_max: str | None = None
+    deleted_ms: int | None = None
+    expired_ms: int | None = None
+    moved_ms: int | None = None
+    is_pool: bool = False
+    shard: int = 0
+    pops: int = 0
+    fate: str = ""
+    """What ended it; "" = nothing yet."""
+    ended_ms: int | None = None
+    may_have_ended: str = ""
+    """How one without a fate may have ended; "" = in no way."""
+    message_id: str = ""
+    state: str = ""
+    """ended, open, lost or undecided; "" without a known send."""
+    window_ms: int = 0
+    last_ms: int = 0
+    last_received_ms: int | None = None
+    stepped_ms: int | None = None
+    """How much earlier than a delivery its end is, although the same server logged it later."""
+    stored_md5: str | None = None
+    is_heard: bool = False
+    """Something is known to have happened to it. Others were only stored, doubted or answered with."""
+    is_stored: bool = False
+    is_missing: bool = False
+    """It has no fate, and is not in the store."""
+    is_passed: bool = False
+    """It is missing by a server's record of the oldest message."""
+    is_unanswered: bool = False
+    """A pop deleted it, and it reached nobody."""
+    is_closed: bool = False
+    """It is settled, and no further step of it is expected."""
+    redeliveries: list[Repeat] = []
+    findings: list[Finding] = []
+    timeline: list[TimelineStep] = []
+
+
+MESSAGES = to_arrow(Message)
+LIVES = MESSAGES.names[: MESSAGES.names.index("message_id")]
+"""The columns of the table `lives`."""
+
+
+def order_of(step: Step) -> tuple[int, int, int, int, str]:
+    """Returns the key by which steps are in order of time."""
+    return step.time_ms, step.receive_number, step.at_ms, step.number, step.event
+
+
+def parse_address_ms(address: str) -> int:
+    """Returns when the address was assigned (`cqs.ids`); 0 for a damaged one."""
+    try:
+        return abs(int(address[:8] + address[9:13], 16)) >> 6
+    except ValueError:
+        return 0
+
+
+class History:
+    """The steps of one address by kind, and its `message`, to which the rules have yet to add their findings."""
+
+    def __init__(self, steps: Iterable[Step], queues: Mapping[int, QueueFacts], evidence: Evidence) -> None:
+        self.steps = sorted(steps, key=order_of)
+        released = {step.receive_number for step in self.select(EventName.GIVEN_BACK)}
+        self.changes = [step for step in self.steps if step.event in CHANGES and step.receive_number not in released]
+        self.sends = [step for step in self.changes if step.event in SENDS]
+        self.ends = [step for step in self.changes if step.event in ENDS]
+        self.holds = [step for step in self.changes if step.event not in SENDS and step.event not in ENDS]
+        """The receives and the changes of visibility."""
+        self.receives = [step for step in self.holds if step.event in RECEIVES]
+        self.repeats = {step for one, step in pairwise(self.receives) if one.receive_number == step.receive_number}
+        self.deliveries = [step for step in self.receives if step not in self.repeats]
+        self.doubts = self.select(EventName.DOUBTFUL)
+        self.gone = next((step for step in self.ends if step.event != EventName.EXPIRED), None)
+        """Its first delete or move."""
+        self.address_ms = parse_address_ms(self.steps[0].address)
+        self.message = message = self._summarize()
+        self.queue = queues.get(message.uid) or QueueFacts()
+        if not message.queue:
+            message.account, message.queue = self.queue.account or "", self.queue.queue or ""
+        self.missing_ms: int | None = None
+        """When a record first showed that it had left the store."""
+        self._compare_checksums()
+        self._find_fate()
+        if not message.fate:
+            self._find_absence(evidence)
+        is_over = bool(message.fate) or message.is_missing or not message.is_known
+        message.is_closed = is_over and max(message.last_ms, message.ended_ms or 0) <= evidence.settled_ms
+
+    def select(self, event: str) -> list[Step]:
+        """Returns its steps of that kind."""
+        return [step for step in self.steps if step.event == event]
+
+    def note(self, kind: Kind, at_ms: int | None, judged: Judgement | Status, detail: str = "") -> Finding:
+        """Makes a finding about the message."""
+        one = self.message
+        labels = one.account, one.queue, one.uid, one.tenant, one.run, one.address
+        judged = Judgement(at_ms or self.address_ms, judged) if isinstance(judged, Status) else judged
+        return Finding(kind, *labels, at_ms, 1, detail, one.message_id, one.window_ms, *judged)
+
+    def _summarize(self) -> Message:
+        """A pop has deleted its message, even if its node was killed before it recorded that."""
+        steps = [step for step in self.steps if step.event != EventName.PUBLISHED] or self.steps
+        first = self.sends[0] if self.sends else Step._make(map(max, zip(*steps, strict=True)))
+        ends = {step.event: step.at_ms for step in reversed(self.ends)}
+        pops = [step.at_ms for step in self.receives if step.is_pop]
+        is_withheld = any(step.is_pop for step in self.select(EventName.GIVEN_BACK))
+        message = Message(
+            **{name: getattr(first, name) for name in FROM_SEND},
+            address=first.address,
+            message_id=first.message_id if first.event == ARRIVED and first.message_id else first.address,
+            window_ms=self.address_ms // WINDOW_MS * WINDOW_MS,
+            is_fifo=any(step.is_fifo for step in steps),
+            is_pool=any(step.is_pool for step in steps),
+            is_heard=bool(self.changes),
+            is_unanswered=is_withheld and bool(self.changes) and not pops,
+            deliveries=len(self.deliveries),
+            pops=len(pops),
+            deleted_ms=min(filter(None, (ends.get(EventName.DELETED), *pops)), default=None),
+            expired_ms=ends.get(EventName.EXPIRED),
+            moved_ms=ends.get(EventName.MOVED),
+            last_ms=max(max(step.at_ms, step.received_ms) for step in self.steps),
+        )
+        if message.is_pool:
+            message.tenant = message.tenant.partition("/")[0]  # `cqs.pool.tenant_of`
+        if self.sends:
+            message.is_known, message.is_arrival = True, first.event == ARRIVED
+            message.sent_ms, message.visible_ms = first.at_ms, first.visible_ms
+        if taken := self.deliveries:
+            message.first_place = min(step.receive_number for step in taken)
+            message.first_received_ms, message.last_received_ms = taken[0].received_ms, taken[-1].received_ms
+        return message
+
+    def _compare_checksums(self) -> None:
+        """A server that encrypts messages records none."""
+        message, stored = self.message, {step.md5 for step in self.select(STORED)}
+        message.is_stored, sent = bool(stored), self.sends[0].md5 if self.sends else ""
+        later = {step.md5 for step in (*self.deliveries, *self.select(EventName.MOVED))} - {""}
+        if sent and (later | stored) - {sent, ""}:
+            message.md5, message.stored_md5 = sent, max(stored, default="") or None
+            message.received_md5_min, message.received_md5_max = min(later, default=None), max(later, default=None)
+
+    def _find_fate(self) -> None:
+        message, purge, deleted_ms = self.message, self.queue.purge, self.queue.deleted_ms
+        fates = {
+            "deleted": message.deleted_ms,
+            "moved": message.moved_ms,
+            "expired": message.expired_ms,
+            "purged": purge[1] if purge and message.generation < purge[0] and self._precedes(purge[1]) else None,
+            "queue deleted": deleted_ms if deleted_ms and self._precedes(deleted_ms) else None,
+        }
+        if message.is_heard:
+            message.fate, message.ended_ms = next((one for one in fates.items() if one[1] is not None), ("", None))
+
+    def _find_absence(self, evidence: Evidence) -> None:
+        """A record of the oldest message decides only if nothing better is known: the store, or that it is drained."""
+        message, doubt = self.message, self.queue.doubt
+        if message.sent_ms is not None and message.last_ms <= evidence.settled_ms:
+            sent_ms = max(message.sent_ms + evidence.skew_ms, self.address_ms)
+            self.missing_ms = self.queue.find_missing_ms(sent_ms, evidence)
+        if evidence.has_store:
+            message.is_missing = (message.is_known or message.deliveries > 0) and not message.is_stored
+        elif not evidence.is_drained:
+            message.is_missing = message.is_passed = self.missing_ms is not None
+        if message.is_missing or evidence.is_drained or not evidence.is_live:
+            if doubt and message.generation <= doubt[0] and self._precedes(doubt[1]):
+                message.may_have_ended = "a purge or deletion of its queue had an unknown outcome"
+            elif self.address_ms < evidence.dropped_ms:
+                message.may_have_ended = "it is older than any retention period"
+
+    def _precedes(self, emptied_ms: int) -> bool:
+        return (self.message.sent_ms or 0) <= emptied_ms + GONE_MS

@@ -1,0 +1,95 @@
+"""What the events of a whole queue say about its messages: purges, its deletion, and records of the oldest message."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+from pyspark.sql import DataFrame
+
+from cqs.events import EventName
+from spark_jobs.checks.evidence import Evidence
+from spark_jobs.checks.window import is_within
+from spark_jobs.common.staging import aggregate
+from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
+from spark_jobs.journal.tables import BEGINS, IS_RECEIVE, QUEUE, event_in
+
+CALL_COUNTS = ("receives", "empty", "given_back")
+BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")
+_OF_A_QUEUE = event_in(EventName.PURGED, EventName.QUEUE_DELETED, EventName.QUEUE_DOUBTFUL, EventName.ALIVE)
+
+
+@dataclass(slots=True)
+class QueueFacts:
+    """What is known of one queue."""
+
+    account: str | None = None
+    queue: str | None = None
+    asked_ms: int = 0
+    """The time of its last receive."""
+    has_pops: bool = False
+    purge: tuple[int, int] | None = None
+    doubt: tuple[int, int] | None = None
+    """The generation and time of its last purge, and of its last purge or deletion with an unknown outcome."""
+    deleted_ms: int | None = None
+    records: list[tuple[int, int]] = field(default_factory=list)
+    """When a server read the time of the oldest stored message (`cqs.node.oldest`), and that time."""
+
+    def find_missing_ms(self, sent_ms: int, evidence: Evidence) -> int | None:
+        """Returns when a message from that time was known to have left the store, if it was. Without any record, that
+        is after the longest possible life."""
+        times = [at_ms for at_ms, oldest_ms in self.records if sent_ms < oldest_ms]
+        if not self.records and evidence.is_live:
+            times = [sent_ms + RETENTION_MS + HELD_MS]
+        return min((at_ms for at_ms in times if at_ms <= evidence.recorded_ms), default=None)
+
+
+def merge_queue_steps(steps: DataFrame, evidence: Evidence) -> DataFrame:
+    """Selects the steps of whole queues, and merges those of a kind that no rule tells apart."""
+    boundaries = ", ".join(f"{time_ms}L" for time_ms in evidence.list_boundaries())
+    period = f"if(at_ms > {evidence.recorded_ms}, at_ms, size(filter(array({boundaries}), ms -> ms <= at_ms)))"
+    latest = [f"max({name}) AS {name}" for name in ("at_ms", "generation", "oldest_ms")]
+    own = steps.where(_OF_A_QUEUE).selectExpr("*", f"{period} AS period")
+    return aggregate(own, [*QUEUE, "event", "period"], *latest).drop("period")
+
+
+def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
+    """Returns a row per queue. CALL_COUNTS and `is_silent` are of the steps that are `is_new` and in the window.
+    `behind_ms` is how far a node's clock is behind its cache's at least, since a receive is logged after its take."""
+    is_in, is_empty = f"is_new AND {is_within(evidence.window)}", event_in(EventName.RECEIVED_NOTHING)
+    is_asked = f"({IS_RECEIVE} OR {is_empty})"
+    is_behind = f"is_new AND {event_in(EventName.RECEIVED)} AND received_ms - at_ms > {evidence.skew_ms}"
+    empty = f"coalesce(sum(if({is_empty} AND {is_in}, count, 0)), 0)"
+    labels = {name: f"if({BEGINS}, xxhash64({name}), NULL)" for name in ("tenant", "run")}
+    return aggregate(
+        steps.where("queue IS NOT NULL"),
+        QUEUE,
+        f"count_if({IS_RECEIVE} AND number = call AND {is_in}) + {empty} AS receives",
+        f"{empty} AS empty",
+        f"count_if({event_in(EventName.GIVEN_BACK)} AND {is_in}) AS given_back",
+        f"max({event_in(EventName.SENT)} AND {is_in}) AND NOT max({is_asked} AND {is_in}) AS is_silent",
+        f"max(if({is_behind}, received_ms - at_ms, 0)) AS behind_ms",
+        *[f"{end}(if({is_behind}, at_ms, NULL)) AS behind_{end}_ms" for end in ("min", "max")],
+        f"max(CASE WHEN {is_empty} AND received_ms > 0 THEN received_ms WHEN {is_asked} THEN at_ms END) AS asked_ms",
+        *("max(is_pop OR is_single_delivery) AS has_pops", "max(is_fifo) AS has_fifo", "max(is_pool) AS has_pool"),
+        "max(run != '' OR sender != '' OR index >= 0) AS has_senders",
+        *[f"min({label}) != max({label}) AS has_{name}s" for name, label in labels.items()],
+    )
+
+
+def gather_facts(queues: Iterable[dict[str, Any]], steps: Iterable[dict[str, Any]]) -> dict[int, QueueFacts]:
+    """Returns the facts by uid, from the rows of `summarize_queues` and `merge_queue_steps`."""
+    facts = {row["uid"]: QueueFacts(row["account"], row["queue"], row["asked_ms"], row["has_pops"]) for row in queues}
+    for step in steps:
+        queue, at_ms = facts.setdefault(step["uid"], QueueFacts()), step["at_ms"]
+        match step["event"]:
+            case EventName.PURGED:
+                queue.purge = max(queue.purge or (0, 0), (step["generation"], at_ms))
+            case EventName.QUEUE_DOUBTFUL:
+                queue.doubt = max(queue.doubt or (0, 0), (step["generation"], at_ms))
+            case EventName.QUEUE_DELETED:
+                queue.deleted_ms = min(queue.deleted_ms or at_ms, at_ms)
+            case EventName.ALIVE:
+                queue.records.append((at_ms, step["oldest_ms"]))
+    return facts

@@ -1,0 +1,306 @@
+"""Which times the files of running servers cover, and where they have gaps. Pure arithmetic, without Spark.
+
+    ──────────────┬────────────────────┬── margin ──┬────────────────────────┬──►
+                  mark                 settled      every running server     the latest line
+                  = latest - delay                  has delivered this far
+
+What happened until `settled` is judged. If a server's files are overdue, or no runs are recorded, that is the mark.
+Spark's own watermark would drop late rows, of which an audit needs each.
+
+Every gap gets an end, except that of a server which is on record as running:
+
+    a server whose run is recorded     when the record says that it ended
+    one that the record has lost       when no journal has named it for UNNAMED_MS_MAX, as after a restore
+    another that falls silent          a delay after its last line
+    a file that shows no time          a delay after the stream noticed it
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from posixpath import basename
+from typing import Self, TypeVar
+from urllib.parse import unquote
+
+import msgspec
+
+from cqs.faults import Fault, merge_faults
+from cqs.runs import Run, decode_runs, encode_runs
+from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Doubt, Evidence, list_doubts
+from spark_jobs.journal.integrity import (
+    NEVER_MS,
+    FileSummary,
+    Gap,
+    GapKind,
+    Integrity,
+    check_integrity,
+    condense,
+    find_run_ids,
+)
+from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
+
+DELAY_MS = 1_200_000
+"""Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
+ARCHIVE_DELAY_MS = 90_000
+"""The same for a `journal_url`, whose files are finished after 30 s, and as long again for the upload."""
+MARGIN_MS = 30_000
+"""In this time a server logs what it has done, the faults that it has seen, and the start of another."""
+REMEMBERED_MS = 30 * 86_400_000
+"""How long an incarnation that ended without a gap is known. A file of it that comes again later has late lines."""
+AHEAD_MS_MAX = 60_000
+"""How far a server's clock may be ahead of the audit's, besides the skew that is allowed for."""
+UNNAMED_MS_MAX = 1_500_000
+"""In this time every journal names each running server twice (`cqs.node.runs.REPEAT_S`)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Delays:
+    """`delay_ms`: how long after its event a line may arrive. `skew_ms`: how far clocks may differ. Both may change at
+    a restart."""
+
+    delay_ms: int
+    skew_ms: int = 0
+
+    def limit_ms(self, clock_ms: int) -> int:
+        """The latest time that a line can truly have when the audit's clock shows this one."""
+        return clock_ms + self.skew_ms + AHEAD_MS_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class Coverage:
+    """What the files that were read say about the journal itself. It has one entry per incarnation, gap and fault."""
+
+    files: list[FileSummary] = field(default_factory=list)
+    latest_ms: int = 0
+    mark_ms: int = 0
+    settled_ms: int = 0
+    complete_ms: int = 0
+    """Every running server has delivered its events until this time."""
+    is_running: bool = False
+    active_ms: int = 0
+    forgotten_ms: int = -1
+    """As in FileSummary and in Evidence."""
+    skew_ms: int = 0
+    """A lower bound of the clock difference, if it exceeded what was allowed for."""
+    waiting_since_ms: int = 0
+    """Since when the mark has waited for overdue files; 0 = it does not."""
+    named_ms: dict[str, int] = field(default_factory=dict)
+    """By the id of each run without an end: `latest_ms` when a journal last named it."""
+    gaps: list[Gap] = field(default_factory=list)
+    unread: list[Gap] = field(default_factory=list)
+    """Those of the gaps that are of files which gave no line."""
+    too_late: list[Gap] = field(default_factory=list)
+    """The times of files that were read when their windows could no longer be corrected."""
+    inferred: list[Doubt] = field(default_factory=list)
+    faults: list[Fault] = field(default_factory=list)
+
+    @property
+    def began_ms(self) -> int:
+        """When the journal begins. If its first files were removed, that is when every server's remaining ones do."""
+        first_ms = min((file.first_ms for file in self.files if file.node), default=0)
+        leading = (gap for gap in self.gaps if gap.kind in (GapKind.MISSING, GapKind.NO_PREDECESSOR))
+        ends = [gap.until_ms or 0 for gap in leading if (gap.from_ms or 0) < first_ms]
+        return max(time_ms for time_ms in (first_ms, *ends) if time_ms <= first_ms + DELAY_MS // 2)
+
+    @property
+    def has_runs(self) -> bool:
+        """Whether the servers record their runs, so that one whose files are missing is known."""
+        return any(file.runs for file in self.files)
+
+    def list_doubts(self) -> list[Doubt]:
+        return [*list_doubts([*self.gaps, *self.too_late], self.files), *self.inferred]
+
+    def with_inferred(self, doubts: Sequence[Doubt], skew_ms: int = 0) -> Self:
+        """Adds those of the doubts that are no gaps, and joins those that overlap."""
+        joined: list[Doubt] = []
+        for one in sorted(doubt for doubt in (*self.inferred, *doubts) if not doubt.is_gap):
+            if joined and joined[-1].kind == one.kind and one.from_ms <= joined[-1].until_ms:
+                one = joined[-1]._replace(until_ms=max(one.until_ms, joined.pop().until_ms))
+            joined.append(one)
+        return replace(self, inferred=joined, skew_ms=max(self.skew_ms, skew_ms))
+
+    def to_evidence(self, delays: Delays) -> Evidence:
+        return Evidence(
+            began_ms=self.began_ms,
+            forgotten_ms=self.forgotten_ms,
+            settled_ms=self.settled_ms,
+            recorded_ms=self.settled_ms - (LOGGED_LATE_MS if self.settled_ms < self.latest_ms else 0),
+            skew_ms=delays.skew_ms,
+            is_live=True,
+            doubts=self.list_doubts(),
+            faults=self.faults,
+        )
+
+    def restrict(self, integrity: Integrity, since_ms: int = 0) -> Integrity:
+        """Gives it the gaps and the sampling of the time since then."""
+        since_ms = max(since_ms, self.began_ms)
+        gaps = [gap for gap in (*self.gaps, *self.too_late) if (gap.until_ms or NEVER_MS) > since_ms]
+        sampled = max((file.sampled for file in self.files if file.last_ms >= since_ms), default=1)
+        return replace(integrity, gaps=gaps, sampled=sampled)
+
+
+C = TypeVar("C", bound=Coverage)
+
+
+def select_unread(known: Sequence[FileSummary], new: Sequence[FileSummary]) -> list[FileSummary]:
+    """Without the files of which every line was read before."""
+    paths = {file.path for file in new if not any(_contains(one, file) for one in known)}
+    return [file for file in new if file.path in paths]
+
+
+def _contains(known: FileSummary, file: FileSummary) -> bool:
+    is_same = (known.node, known.incarnation) == (file.node, file.incarnation)
+    return known.node != "" and is_same and known.first <= file.first and file.last <= known.last
+
+
+def advance(
+    then: C, new: Sequence[FileSummary], delays: Delays, clock_ms: int, find_gaps: Callable[[int], Sequence[Gap]]
+) -> C:
+    """Returns the coverage after these files. `find_gaps` gets the mark, and returns the gaps that no line shows. A
+    file with a time in the future does not move the mark, which never goes back and would make later lines late."""
+    limit_ms = delays.limit_ms(clock_ms)
+    latest_ms = max([then.latest_ms, *(file.last_ms for file in new if file.last_ms <= limit_ms)])
+    noticed = max(then.settled_ms, 0), min(latest_ms + delays.delay_ms, clock_ms) if latest_ms else clock_ms
+    faults = [one for one in then.faults if one.until_ms > then.settled_ms - RETENTION_MS - 2 * HELD_MS]
+    faults = merge_faults([*faults, *(one for file in new for one in file.faults)])
+    new = [replace(file, faults=()) for file in _clamp_runs(then.files, new, clock_ms, limit_ms)]
+    files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in (*then.files, *new)]
+    files = [
+        file if file.node or file.last_ms else replace(file, first_ms=noticed[0], last_ms=noticed[1]) for file in files
+    ]
+    now = replace(then, files=condense(files, then.settled_ms - REMEMBERED_MS), latest_ms=latest_ms, faults=faults)
+    now = replace(_note_activity(now, new, clock_ms), named_ms=_note_named_runs(now, new))
+    now = _move_mark(now, delays, may_wait=bool(then.files))
+    now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed, delays.delay_ms))
+    now = _settle(replace(now, gaps=list_gaps(now, delays.delay_ms)), delays)
+    if (last_ms := max((file.last_ms for file in new), default=0)) > limit_ms:
+        now = now.with_inferred([Doubt("clock", CLOCKS, noticed[0], clock_ms)], last_ms - clock_ms)
+    return now
+
+
+def _note_activity(now: C, new: Sequence[FileSummary], clock_ms: int) -> C:
+    """A file that comes after its time is settled may be that of a node which was inferred to be missing."""
+    active, too_late = [file for file in new if file.active_ms], {gap.incarnation: gap for gap in now.too_late}
+    for file in (file for file in active if file.first_ms <= now.forgotten_ms):
+        gap = too_late.get(file.incarnation) or Gap(
+            GapKind.TOO_LATE, file.node, file.incarnation, file.path, None, None, None
+        )
+        span = min(gap.from_ms or NEVER_MS, file.first_ms), max(gap.until_ms or 0, min(file.last_ms, now.forgotten_ms))
+        too_late[file.incarnation] = replace(gap, from_ms=span[0], until_ms=span[1])
+    late_ms = min((file.first_ms for file in active if file.first_ms <= now.settled_ms), default=NEVER_MS)
+    inferred = [
+        one for one in now.inferred if one.kind != "node" or one.from_ms <= now.forgotten_ms or one.until_ms < late_ms
+    ]
+    active_ms = max([now.active_ms, *(min(file.active_ms, clock_ms) for file in active)])
+    return replace(now, too_late=list(too_late.values()), inferred=inferred, active_ms=active_ms)
+
+
+def _settle(now: C, delays: Delays) -> C:
+    """Finds how far the journal is complete. A file that may still come within the delay is waited for."""
+    ended = {(gap.incarnation, gap.from_ms) for gap in now.gaps if gap.until_ms is not None}
+    gaps = check_integrity(now.files).gaps
+    running = [gap.from_ms or 0 for gap in gaps if gap.until_ms is None and (gap.incarnation, gap.from_ms) not in ended]
+    awaited = [gap.from_ms or 0 for gap in gaps if gap.kind is not GapKind.NO_END and (gap.from_ms or 0) > now.mark_ms]
+    certain_ms = min(running + awaited) - MARGIN_MS - delays.skew_ms if running or awaited else now.latest_ms
+    settled_ms = max(now.settled_ms, min(certain_ms, now.latest_ms) if now.has_runs else 0)
+    return replace(now, complete_ms=min([now.latest_ms, *running]), is_running=bool(running), settled_ms=settled_ms)
+
+
+def rewind(then: C, delays: Delays, clock_ms: int) -> C:
+    """The same metadata, unless its times are in the future: a clock was ahead when it was written."""
+    if then.latest_ms <= delays.limit_ms(clock_ms):
+        return then
+    mark_ms = clock_ms - delays.delay_ms
+    then = replace(then, latest_ms=clock_ms, mark_ms=mark_ms, settled_ms=mark_ms - delays.skew_ms)
+    doubts = [Doubt("clock", CLOCKS, 0, clock_ms), Doubt("node", MISSING_NODE, 0, clock_ms)]
+    return replace(
+        then, inferred=doubts, waiting_since_ms=0, active_ms=clock_ms, forgotten_ms=min(then.forgotten_ms, clock_ms)
+    )
+
+
+def _clamp(file: FileSummary, clock_ms: int) -> FileSummary:
+    """A file from the future was written by now, but does not show until when its server's journal is complete."""
+    first_ms, last_ms, begun_ms = (min(one, clock_ms) for one in (file.first_ms, file.last_ms, file.begun_ms))
+    return replace(file, told_ms=0, first_ms=first_ms, last_ms=last_ms, begun_ms=begun_ms)
+
+
+def _clamp_runs(
+    known: Sequence[FileSummary], new: Sequence[FileSummary], clock_ms: int, limit_ms: int
+) -> list[FileSummary]:
+    """The new files, in which a run that is dated in the future has the time at which that entry was first read."""
+    entries = {(run.id, run.noted_ms): run for file in known for run in decode_runs(file.runs)}
+
+    def clamp(run: Run) -> Run:
+        ahead = {name: clock_ms for name in ("began_ms", "ended_ms") if getattr(run, name) > limit_ms}
+        return entries.get((run.id, run.noted_ms), msgspec.structs.replace(run, **ahead)) if ahead else run
+
+    return [replace(file, runs=encode_runs(map(clamp, decode_runs(file.runs)))) for file in new]
+
+
+def _note_named_runs(now: Coverage, new: Sequence[FileSummary]) -> dict[str, int]:
+    named = {file.run for file in new} | {run.id for file in new for run in decode_runs(file.runs)}
+    ended = {run.id for file in now.files for run in decode_runs(file.runs) if run.ended_ms}
+    times = now.named_ms | dict.fromkeys(named, now.latest_ms)
+    return {run: time_ms for run, time_ms in times.items() if run and run not in ended}
+
+
+def _move_mark(now: C, delays: Delays, *, may_wait: bool) -> C:
+    """The mark waits one more delay for files that are overdue. After an outage of the storage, the first server to
+    deliver would otherwise make the lines of all others late."""
+    mark_ms = max(now.mark_ms, now.latest_ms - delays.delay_ms)
+    overdue = [
+        gap.from_ms
+        for gap in check_integrity(now.files).gaps
+        if gap.until_ms is None or gap.kind is GapKind.MISSING
+        if gap.from_ms is not None and now.mark_ms < gap.from_ms <= mark_ms
+    ]
+    since_ms = now.waiting_since_ms or now.latest_ms
+    if may_wait and overdue and mark_ms < since_ms:
+        mark_ms = min(overdue) - 1
+    else:
+        since_ms = 0
+    settled_ms = max(now.settled_ms, mark_ms - delays.skew_ms)
+    return replace(now, mark_ms=mark_ms, settled_ms=settled_ms, waiting_since_ms=since_ms)
+
+
+def _list_unread(
+    now: Coverage, new: Sequence[FileSummary], found: Sequence[Gap], noticed: tuple[int, int], delay_ms: int
+) -> list[Gap]:
+    """The gaps of files that gave no line. An unreadable one stays a gap when it is
+    removed, until a file of its name is read. An open file is none if its server's finished files reach as far."""
+    read, last_ms = {_name(file.path) for file in new}, _find_last_times(now.files)
+    gaps = {gap.path: gap for gap in now.unread if gap.kind is GapKind.UNREADABLE and _name(gap.path) not in read}
+    for gap in found:
+        if not gap.from_ms:
+            known = next((one for one in now.unread if one.path == gap.path), None)
+            gaps[gap.path] = known or replace(gap, from_ms=noticed[0] or None, until_ms=noticed[1])
+        elif last_ms.get((gap.node, gap.incarnation), 0) <= gap.from_ms:
+            gaps[gap.path] = replace(gap, until_ms=gap.from_ms + delay_ms)
+    return list(gaps.values())
+
+
+def _name(path: str) -> str:
+    return unquote(basename(path)).lstrip("._")
+
+
+def _find_last_times(files: Sequence[FileSummary]) -> dict[tuple[str, str], int]:
+    in_order = sorted(files, key=lambda file: file.last_ms)
+    return {(file.node, file.incarnation): file.last_ms for file in in_order if file.node}
+
+
+def list_gaps(now: Coverage, delay_ms: int) -> list[Gap]:
+    """All gaps. What a running server has not delivered is one once it has been silent for the whole delay."""
+    certain = set(check_integrity(now.files, is_running=True).gaps)
+    due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
+    recorded = find_run_ids(now.files)
+
+    def find_end(gap: Gap) -> int | None:
+        writer = gap.node, gap.incarnation
+        if writer in last_ms and writer not in recorded:
+            return last_ms[writer] + delay_ms
+        until_ms = now.named_ms.get(recorded.get(writer, gap.incarnation), NEVER_MS) + UNNAMED_MS_MAX
+        return until_ms if until_ms <= now.mark_ms else None
+
+    gaps = [gap for gap in check_integrity(now.files).gaps if gap in certain or (gap.from_ms or 0) <= due_ms]
+    return [*(replace(gap, until_ms=gap.until_ms or find_end(gap)) for gap in gaps), *now.unread]

@@ -1,0 +1,83 @@
+"""Reopens closed messages, so that a batch judges them again together with what it has learned.
+
+    a step of a closed message          that message: a late file, a second delete, a resurrection
+    a gap or fault of a settled time    the messages with a finding that it may change
+    a late file                         the FIFO messages of its time too, since each may have overtaken another
+
+The table `messages` holds their steps. Their rows leave the tables, and their counts are subtracted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pyspark.sql import DataFrame
+
+from cqs.ids import first_at, text_of
+from spark_jobs.checks.accounts import IS_NOTABLE, select_findings, with_times
+from spark_jobs.checks.figures import HOUR_MS
+from spark_jobs.checks.findings import FINDINGS
+from spark_jobs.checks.messages import add_steps
+from spark_jobs.common.staging import aggregate, materialize, to_spark, union_all
+from spark_jobs.journal.tables import sent_at_ms
+from spark_jobs.stream.checkpoint import StateMetadata
+from spark_jobs.stream.tables import TableChanges, name_partition
+
+Span = tuple[int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Reopened:
+    """Messages and their findings, as they were closed."""
+
+    messages: DataFrame
+    findings: DataFrame
+
+
+def list_changed_times(then: StateMetadata, now: StateMetadata) -> list[Span]:
+    """Lists the settled times whose gaps, doubts or faults are no longer what they were."""
+
+    def describe(state: StateMetadata) -> set[tuple[int, int, object]]:
+        spans: list[tuple[int, int, object]] = [(one.from_ms, one.until_ms, one.text) for one in state.list_doubts()]
+        spans += [(one.from_ms, one.until_ms, (one.kind, one.shards)) for one in state.faults]
+        return {(start, min(end, then.settled_ms), what) for start, end, what in spans if start <= then.settled_ms}
+
+    return [(start, end) for start, end, _ in describe(then) ^ describe(now) if end > then.forgotten_ms]
+
+
+def reopen(
+    tables: TableChanges,
+    steps: DataFrame,
+    then: StateMetadata,
+    changed: Sequence[Span],
+    late: Sequence[Span],
+    stage: str,
+) -> Reopened | None:
+    """Takes the messages out of the tables. `steps` are the batch's, new or not, and `late` the times of late files."""
+    is_new = "coalesce(is_new, false)"
+    old = steps.where(f"address != '' AND address < '{text_of(first_at(max(then.settled_ms, 0) + 1))}'")
+    wanted = aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")
+    if changed:
+        found = tables.read("findings", to_spark(FINDINGS), tables.list_partitions("findings", then.forgotten_ms))
+        found = found.where(f"{IS_NOTABLE} AND found_ms >= {min(changed)[0] - HOUR_MS}")
+        wanted = union_all(wanted, found.selectExpr("explode(array_remove(array(address, other), '')) AS address"))
+    times = [ms for (ms,) in wanted.selectExpr(f"{sent_at_ms()} DIV {HOUR_MS} * {HOUR_MS}").distinct().collect()]
+    hours, schema = set(map(name_partition, times)), to_spark(add_steps())
+    if late:
+        from_ms, until_ms = min(late)[0], max(end for _, end in late)
+        hours |= tables.list_partitions("messages", from_ms - HOUR_MS, until_ms)
+        is_near = f"is_fifo AND last_ms >= {from_ms} AND window_ms <= {until_ms}"
+        wanted = union_all(wanted, tables.read("messages", schema, hours).where(is_near).select("address"))
+    if not hours:
+        return None
+    # The addresses alone find the files, so that only those are read whole.
+    names = tables.give_up("messages", hours, wanted := materialize(wanted, f"{stage}/wanted"))
+    if not names:
+        return None
+    rows = tables.read_files(schema, names)
+    messages = materialize(rows.join(wanted, "address", "left_semi"), f"{stage}/reopened")
+    tables.append("messages", with_times(rows.join(wanted, "address", "left_anti")).drop("timeline"))
+    found = tables.read_files(to_spark(FINDINGS), tables.give_up("findings", hours, messages))
+    tables.append("findings", select_findings(found.join(messages, "address", "left_anti")))
+    return Reopened(messages, materialize(found.join(messages, "address", "left_semi"), f"{stage}/retracted"))

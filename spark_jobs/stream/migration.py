@@ -1,0 +1,121 @@
+"""Opens the state that a stream of any release has left.
+
+Versions 1 to 3 kept their offset apart, in Spark's checkpoint or in OFFSETS, and had no windows. The messages that they
+had closed stay in the totals, but are in no window and can't be corrected. Nothing old is changed before the first new
+state is complete.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import Any
+from urllib.parse import unquote
+
+import msgspec
+from pyspark.sql import DataFrame, SparkSession
+
+from cqs.events import EventName
+from cqs.statement import Status
+from spark_jobs.checks.evidence import CLOCKS, MISSING_NODE, Doubt
+from spark_jobs.checks.figures import KINDS, add_up
+from spark_jobs.checks.findings import LOSSES, Kind
+from spark_jobs.checks.statement import Ledger
+from spark_jobs.common import files
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.staging import local_frame, union_all
+from spark_jobs.journal.coverage import list_gaps
+from spark_jobs.journal.tables import QUEUE, STEPS
+from spark_jobs.stream import state
+from spark_jobs.stream.checkpoint import METADATA, VERSION, StateDirectory, StateMetadata, list_batches
+from spark_jobs.stream.figures import FIGURES
+from spark_jobs.stream.source import Offset
+
+OFFSETS, CHECKPOINT = "offsets", "checkpoint"
+
+
+def open_state(spark: SparkSession, output: str, delay_ms: int) -> tuple[StateDirectory, StateMetadata]:
+    """Returns the latest complete state. Raises JobError."""
+    states = [StateDirectory(spark, output, number) for number in list_batches(f"{output}/states")]
+    latest = next((one for one in states if files.exists(f"{one.folder}/{METADATA}")), None)
+    committed = list_batches(f"{output}/{OFFSETS}") or list_batches(f"{output}/{CHECKPOINT}/commits")
+    try:
+        if latest and (stored := latest.read_json())["version"] == VERSION:
+            return latest, msgspec.convert(stored, StateMetadata, str_keys=True)
+        if committed:
+            return (old := StateDirectory(spark, output, committed[0])), _migrate(old, delay_ms)
+    except (msgspec.DecodeError, ValueError) as error:
+        raise JobError(f"The stream's state in {output} is damaged ({error}): name a new --output.") from error
+    if not latest and files.exists(f"{output}/{FIGURES}"):
+        raise JobError(f"{output}/states, from which the streaming audit continues, is missing: name a new --output.")
+    return StateDirectory(spark, output, -1), StateMetadata()
+
+
+def read_steps(directory: StateDirectory, version: int) -> DataFrame:
+    """Reads the steps of open messages and of queues. Version 1 kept those of queues and of repeated sends apart."""
+    if version > 1:
+        return union_all(directory.read("open", STEPS), directory.read("queues", STEPS))
+    gone = directory.read_json()["gone"].items()
+    ends = [(int(uid), EventName.PURGED.value, below, at_ms) for uid, (below, at_ms, _) in gone if at_ms]
+    ends += [(int(uid), EventName.QUEUE_DELETED.value, 0, at_ms) for uid, (_, _, at_ms) in gone if at_ms]
+    answered = directory.read(
+        "answered", "account string, queue string, uid long, address string, at_ms long, is_doubtful boolean"
+    )
+    return union_all(
+        directory.read("open", STEPS),
+        local_frame(directory.spark, ends, "uid long, event string, generation long, at_ms long"),
+        answered.selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DEDUPLICATED}' AS event"),
+        answered.where("is_doubtful").selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DOUBTFUL}' AS event"),
+    )
+
+
+def _migrate(old: StateDirectory, delay_ms: int) -> StateMetadata:
+    stored = old.read_json()
+    then = msgspec.convert(stored, StateMetadata)
+    doubts = (
+        Doubt("node", MISSING_NODE, 0, stored.get("doubted_ms", 0)),
+        Doubt("clock", CLOCKS, 0, stored.get("skewed_ms", 0)),
+    )
+    then = replace(then, inferred=[one for one in doubts if one.until_ms], gaps=list_gaps(then, delay_ms))
+    files.remove(*(f"{old.output}/{table}/batch={old.number + 1}" for table in ("lost", "bad_lines")))  # Uncommitted.
+    ledger = _convert_totals(old, then, stored.get("violations", {}))
+    return replace(
+        then, offset=_read_offset(old), ledger=ledger, forgotten_ms=then.settled_ms, active_ms=then.latest_ms
+    )
+
+
+def _convert_totals(old: StateDirectory, then: StateMetadata, certain: dict[str, int]) -> Ledger:
+    """A wrong delivery stays a violation if it was `certain`, or if nothing was ever in doubt."""
+    [closed] = (
+        old.read("totals", state.TOTALS).where(f"NOT {state.IS_SHARE}").selectExpr(*add_up(state.COUNTS)).collect()
+    )
+    counts = {"sent": closed.acknowledged, "duplicates": closed.duplicates, "lost": 0, "violations": 0, "undecided": 0}
+    tallies: list[dict[str, Any]] = []
+    for name, kind in KINDS.items():
+        found = closed[name] if name in state.COUNTS and kind is not Kind.LOST_TO_POP else 0
+        is_doubted = (
+            kind in (Kind.PERHAPS_ENDED, Kind.NEVER_STORED) or then.list_doubts() or then.late_lines or then.skew_ms
+        )
+        wrong = certain.get(kind, 0) if is_doubted and kind not in LOSSES else found
+        counts["lost" if kind in LOSSES else "violations"] += wrong
+        counts["undecided"] += found - wrong
+        for status, count in ((Status.VIOLATION, wrong), (Status.UNDECIDED, found - wrong)):
+            tallies.append({"status": status, "kind": kind, "count": count, "last_ms": then.settled_ms})
+    counts |= {"window_ms": 0, "ended": closed.acknowledged - counts["lost"] - closed.perhaps_ended}
+    return Ledger().add({"windows": [counts], "tallies": tallies, "examples": []}, then.latest_ms)
+
+
+def _read_offset(old: StateDirectory) -> Offset:
+    """Spark's log of a file source has its version, and then a line for each file. Every tenth file has all before."""
+    if files.exists(path := f"{old.output}/{OFFSETS}/{old.number}"):
+        return msgspec.json.decode(files.read(path), type=Offset)
+    log = f"{old.output}/{CHECKPOINT}"
+    last = json.loads(files.read(f"{log}/offsets/{old.number}").splitlines()[-1])["logOffset"]
+    paths = [
+        path
+        for n in range(last - 10, last + 1)
+        for end in ("", ".compact")
+        for path in files.find(f"{log}/sources/0", f"{n}{end}")
+    ]
+    urls = (unquote(json.loads(line)["path"]) for path in paths for line in files.read(path).splitlines()[1:])
+    return Offset(seen=frozenset(map(files.to_url, urls)))
