@@ -28,7 +28,6 @@ from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 
-from cqs.statement import Status
 from cqs.util.plural import counted
 from spark_jobs.audit import OUTPUT_TABLES, Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_figures, format_verdict_line
@@ -406,8 +405,8 @@ def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame)
     if not target.journals:
         return Views(audit_clients(seen, f"{output}/clients", rules))
     journal = _audit_journal(spark, run, target, rules)
-    explained = spark.read.parquet(escape_glob(f"{output}/findings")).where(f"status = '{Status.EXPLAINED}'")
-    clients = audit_clients(seen, f"{output}/clients", rules, explained)
+    found = spark.read.parquet(escape_glob(f"{output}/findings"))
+    clients = audit_clients(seen, f"{output}/clients", rules, found)
     if not can_compare(journal):
         return Views(clients, journal)
     logged, lives = (spark.read.parquet(escape_glob(f"{output}/{name}")) for name in ("lives", "clients/lives"))

@@ -8,6 +8,7 @@ from __future__ import annotations
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from cqs.statement import Status
 from spark_jobs.audit import Audit, Rules
 from spark_jobs.checks import deliveries
 from spark_jobs.checks.fifo import check_timeline
@@ -25,9 +26,10 @@ from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.tables import QUEUE
 
 
-def audit_clients(observations: DataFrame, output: str, rules: Rules, explained: DataFrame | None = None) -> Audit:
-    """Writes Parquet to `output`, and judges. Of the rules, `is_drained`, `skew_ms` and `bucket_ms` apply. `explained`
-    has the `message_id` of those whose early delivery the journal explains by a fault."""
+def audit_clients(observations: DataFrame, output: str, rules: Rules, logged: DataFrame | None = None) -> Audit:
+    """Writes Parquet to `output`, and judges. Of the rules, `is_drained`, `skew_ms` and `bucket_ms` apply. `logged` are
+    the journal's findings: an early delivery that a fault explains there is no finding here."""
+    explained = logged and logged.where(f"status = '{Status.EXPLAINED}'")
     try:
         return _audit_calls(tables.select_calls(observations, rules.skew_ms), output, rules, explained)
     finally:
