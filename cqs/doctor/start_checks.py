@@ -49,7 +49,7 @@ def _probe_archive(url: str) -> Finding | None:
         return None
     part = f"journal_url {url}"
     try:
-        open_archive(url).probe()
+        (archive := open_archive(url)).probe()
     except OSError as failure:
         remedy = (
             "check the bucket, the AWS_* variables and the permission s3:PutObject"
@@ -57,7 +57,7 @@ def _probe_archive(url: str) -> Finding | None:
             else "create or mount the folder, and let this user write to it"
         )
         return error(part, f"can't be written: {failure.strerror or failure}", remedy)
-    return ok(part, "can be written")
+    return ok(part, "; ".join(["can be written", *archive.warnings]))
 
 
 def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:

@@ -59,6 +59,7 @@ spec:
             - {{ print "--metrics-host=" (.Values.settings.host | default "0.0.0.0") | quote }}
             - --metrics-port=9325
             - --clock-skew-ms={{ int $audit.clockSkewMs }}
+            - --keep=6h
             {{- range $audit.args }}
             - {{ quote . }}
             {{- end }}
