@@ -191,7 +191,8 @@ def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = N
 
 
 def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None) -> Iterator[_Row]:
-    """A message that is gone, or may have ended in a gap, is overtaken once, and not by every later delivery."""
+    """A message that is gone, or may have ended in a gap, is overtaken once, and not by every later delivery. One
+    finding stands for all that a delivery overtook, so `is_other_closed` holds only if each of them is closed."""
     group, fields_of = GroupChecker(early_ms), itemgetter(*GroupEvent._fields)
     latest: dict[str, _Row] = {}
     for step in steps:
@@ -209,7 +210,9 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
                 if is_silent and (other["is_missing"] or is_in_gap):
                     group.step(entry._replace(event=EventName.DOUBTFUL, address=other["address"]))
                     wrong = group.check(entry)
-        yield from sorted(found, key=lambda one: one.get("status") is not Status.VIOLATION)[:1]
+        if found:
+            worst = min(found, key=lambda one: one.get("status") is not Status.VIOLATION)
+            yield worst | {"is_other_closed": all(one.get("is_other_closed") for one in found)}
         if not group.is_unfinished(entry.address):
             del latest[entry.address]
 

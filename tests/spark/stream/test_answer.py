@@ -166,6 +166,27 @@ def test_message_that_waited_through_a_crash_is_seen_to_be_overtaken_once_it_is_
 
 
 @pytest.mark.extended
+def test_fifo_messages_whose_deletes_a_crash_took_are_overtaken_once_although_they_close_apart(servers):
+    payments = servers.queue("payments.fifo")
+    [first], [second] = servers.send(payments, 1, "g"), servers.send(payments, 1, "g")
+    servers.wait(60)
+    servers.on(1, servers.consume, payments, first)
+    servers.record(payments, second)
+    servers.on(1, servers.consume, payments, second)
+    servers.crash("api-3")
+    servers.consume(payments, third := servers.send(payments, 1, "g")[0])
+    servers.wait(240)
+    assert list_examples(servers.stream()[1], "undecided") == ids(first, third)
+
+    servers.consume(payments, *servers.send(payments, 1, "g"))
+    servers.record(payments)
+    servers.wait(240)
+
+    assert list_examples(servers.stream()[1], "undecided") == ids(first, second, third)
+    servers.check_against_batch()
+
+
+@pytest.mark.extended
 def test_time_stands_while_a_server_delivers_nothing(servers):
     orders = servers.queue("orders")
     [message] = servers.send(orders, 1)
