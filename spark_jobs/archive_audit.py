@@ -50,7 +50,7 @@ def _await_window(url: str, window: Window) -> int:
     archive = connect(url)
     try:
         if now_ms() < window.needed_ms + window.skew_ms + RECENT_MS:
-            await_uploads(archive, window.needed_ms + window.skew_ms)
+            await_uploads(archive, window.needed_ms + window.skew_ms, now_ms())
         return find_oldest_ms(archive, max(0, window.since_ms - window.skew_ms))
     except OSError as error:
         raise JobError(describe_unreadable(url, error)) from error

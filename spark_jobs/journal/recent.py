@@ -25,6 +25,7 @@ from cqs.events import EventName
 from cqs.journal.archive import HOUR_MS, Archive, Entry
 from spark_jobs.journal.archive import find_first_hour_ms, parse_hour_ms, read_file
 from spark_jobs.journal.files import RECORDER_EVENTS
+from spark_jobs.journal.integrity import NEVER_MS
 from spark_jobs.journal.pruning import TimeRange
 
 RECENT_MS = 180_000
@@ -33,7 +34,7 @@ MARGIN_MS = 600_000
 """Covers the deduplication of sends, and a queue whose first message the recording server had not heard of yet."""
 UPLOAD_S_MAX = 120
 FIRST_UPLOAD_S = 45
-"""How long it waits if nobody was uploading, since the servers may just have started."""
+"""A server that has just started uploads within this time. It is waited for if no other seems to run."""
 _POLL_S = 2
 
 
@@ -60,16 +61,17 @@ def find_oldest_ms(archive: Archive, at_ms: int) -> int:
     return max(0, min(recorded, default=0) - MARGIN_MS)
 
 
-def await_uploads(archive: Archive, at_ms: int, sleep: Callable[[float], None] = time.sleep) -> None:
+def await_uploads(archive: Archive, at_ms: int, now_ms: int, sleep: Callable[[float], None] = time.sleep) -> None:
     """Waits until each server that was uploading has delivered what it logged by that time. It
     gives up after UPLOAD_S_MAX: what is missing then is a gap. Raises OSError."""
-    is_delivered = cache(partial(_is_delivered, archive, at_ms))
+    read_end = cache(partial(_read_end_ms, archive))
     for attempt in range(UPLOAD_S_MAX // _POLL_S):
         entries = archive.list_hours(at_ms - RECENT_MS, at_ms + RECENT_MS)
         keys = {one.key.rpartition("/")[2]: one.key for one in entries if one.modified_ms >= at_ms - RECENT_MS}
         latest = {name.rsplit(".", 3)[0]: key for name, key in sorted(keys.items())}
-        late = [incarnation for incarnation, key in latest.items() if not is_delivered(key)]
-        if not late and (latest or attempt * _POLL_S >= FIRST_UPLOAD_S):
+        late = [incarnation for incarnation, key in latest.items() if read_end(key) <= at_ms]
+        is_running = any(read_end(key) < NEVER_MS for key in latest.values())
+        if not late and (is_running or (now_ms - at_ms) / 1_000 + attempt * _POLL_S >= FIRST_UPLOAD_S):
             return
         if not attempt:
             sys.stderr.write("audit: waiting for the servers' uploads\n")
@@ -77,15 +79,16 @@ def await_uploads(archive: Archive, at_ms: int, sleep: Callable[[float], None] =
     sys.stderr.write(f"audit: nothing more was uploaded of {', '.join(late)}\n")
 
 
-def _is_delivered(archive: Archive, at_ms: int, key: str) -> bool:
-    """Whether the file is its server's last, or has a later event."""
+def _read_end_ms(archive: Archive, key: str) -> int:
+    """Returns the time of the file's latest event; NEVER_MS if it is its server's last file."""
+    end_ms = 0
     for line in _read_lines(archive, key):
         with suppress(LookupError, TypeError):
             if line["event"] == EventName.CLOSED and line.get("is_last"):
-                return True
-            if line["event"] not in RECORDER_EVENTS and line["at_ms"][-1] > at_ms:
-                return True
-    return False
+                return NEVER_MS
+            if line["event"] not in RECORDER_EVENTS:
+                end_ms = max(end_ms, line["at_ms"][-1])
+    return end_ms
 
 
 def _read_lines(archive: Archive, key: str, word: bytes = b"") -> Iterator[dict[str, Any]]:

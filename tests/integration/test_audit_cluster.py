@@ -6,12 +6,14 @@ import shlex
 import subprocess
 import sys
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
 import pyspark
 import pytest
 
+from cqs.journal.archive import open_archive
 from deploy.cluster.ports import free_ports
 from tests import wheel
 from tests.cassandra_server import to_flags
@@ -19,7 +21,9 @@ from tests.integration.process import ROOT, serving
 from tests.integration.test_audit import write_journal
 from tests.needs import needs
 from tests.redis_server import RedisProcess
+from tests.s3_server import serve_s3
 from tests.spark.replay import mixed
+from tests.spark.s3a import build_submit_arguments
 from tests.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(900)]
@@ -79,6 +83,48 @@ def test_the_line_that_bundle_prints_runs_an_audit(cluster):
 
     assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
     assert "acknowledged 3 lost 0" in done.stdout
+
+
+@needs("java", "mvn")
+@pytest.mark.timeout(1_800)
+def test_both_audits_read_a_journal_url_and_write_their_output_through_s3a(cluster, tmp_path, monkeypatch):
+    """The cluster has no AWS_* variables for the bucket, so only Hadoop can reach it."""
+    program, *rest = shlex.split(cluster.run("cqs", "audit", "bundle", "bundle").stdout)
+    options = [f"--master={cluster.master}", "--conf=spark.ui.enabled=false", "--conf=spark.sql.shuffle.partitions=2"]
+    flags = f"--data-dir={tmp_path}/data", "--journal=full", "--journal-url=s3://logs/journal", "--journal-file-age=20s"
+
+    def count_ended(job, *words):
+        done = cluster.run(program, *options, *rest, job, "s3a://logs/journal", f"--output=s3a://logs/{job}", *words)
+        assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
+        output = open_archive(f"s3://logs/{job}")
+        output.fetch("report.json" if job == "batch" else "figures.json", tmp_path / "figures.json")
+        statement = json.loads((tmp_path / "figures.json").read_text())["statement"]
+        assert statement["sent"] == statement["ended"]
+        return statement["ended"]
+
+    def pass_messages(server, count):
+        queue = server.call("CreateQueue", QueueName="orders")["QueueUrl"]
+        for _ in range(count):
+            server.call("SendMessage", QueueUrl=queue, MessageBody="tea")
+        server.consume(queue, count)
+
+    with serve_s3() as s3:
+        s3.create_bucket("logs")
+        options += build_submit_arguments(s3)
+        for name, value in s3.environment.items():
+            monkeypatch.setenv(name, value)
+        with serving(*flags) as server:
+            pass_messages(server, 3)
+            server.stop()
+        assert count_ended("batch") == 3
+        assert count_ended("stream", "--once") == 3
+
+        with serving(*flags) as server:
+            since = datetime.now(UTC).isoformat()
+            pass_messages(server, 2)
+            assert count_ended("batch", f"--since={since}", "--margin-ms=1000") == 2
+            server.stop()
+        assert count_ended("stream", "--once") == 5
 
 
 def test_an_output_that_the_workers_can_not_see_is_named(cluster):

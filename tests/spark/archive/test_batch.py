@@ -11,7 +11,14 @@ from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.pruning import RETENTION_MS, TimeRange
-from spark_jobs.journal.recent import MARGIN_MS, UPLOAD_S_MAX, await_uploads, find_oldest_ms, list_uploads
+from spark_jobs.journal.recent import (
+    FIRST_UPLOAD_S,
+    MARGIN_MS,
+    UPLOAD_S_MAX,
+    await_uploads,
+    find_oldest_ms,
+    list_uploads,
+)
 from tests.spark.golden import Golden, store_rows
 
 FILE_AGE_MS = 600_000
@@ -90,14 +97,25 @@ def test_only_the_hours_within_reach_are_listed(servers):
 def test_audit_waits_for_each_server_but_not_for_ever(servers, capsys):
     servers.idle(hours=1)
     needed_ms, pauses = servers.now_ms(), []
-    await_uploads(servers.archive, needed_ms, pauses.append)
+    await_uploads(servers.archive, needed_ms, needed_ms, pauses.append)
     assert sum(pauses) == UPLOAD_S_MAX
     assert "nothing more was uploaded of node-a." in capsys.readouterr().err
 
     servers.close()
     nodes = ["a", "b"]
-    await_uploads(servers.archive, needed_ms, lambda _: servers.upload(nodes.pop()))
+    await_uploads(servers.archive, needed_ms, needed_ms + FIRST_UPLOAD_S * 1_000, lambda _: servers.upload(nodes.pop()))
     assert not nodes
+
+
+@pytest.mark.parametrize(("has_stopped", "ago_s", "waited_s"), [(True, 5, 40), (True, 45, 0), (False, 5, 0)])
+def test_audit_waits_for_the_first_upload_after_a_possible_restart(servers, has_stopped, ago_s, waited_s):
+    servers.close() if has_stopped else servers.finish_files()
+    servers.upload()
+    needed_ms, pauses = servers.now_ms() - 1_000, []
+
+    await_uploads(servers.archive, needed_ms, needed_ms + ago_s * 1_000, pauses.append)
+
+    assert sum(pauses) == waited_s
 
 
 @pytest.mark.extended
@@ -125,6 +143,7 @@ def test_recent_hours_give_the_verdict(spark, servers, tmp_path, monkeypatch, fa
     until_ms = servers.now_ms()
     servers.close()
     servers.upload()
+    servers.tick(FIRST_UPLOAD_S * 1_000)
     monkeypatch.setattr("spark_jobs.archive_audit.now_ms", servers.now_ms)
     window = Window(since_ms, until_ms, until_ms, 0, TimeRange.of(since_ms, until_ms, RETENTION_MS, 0, has_store=True))
     stored = store_rows(spark, [] if fault is Kind.EARLIER else [(letters, dormant)])
