@@ -10,6 +10,7 @@ come long after the fault. So a fault bounds the time of the lease, and the deli
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable
@@ -89,7 +90,9 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def describe(self) -> str:
         """Returns a noun phrase without a time or a queue, such as "the loss of redis-1"."""
         phrase = _PHRASES.get(self.kind)
-        return phrase.format(self.subject) if phrase else f"a fault of the unknown kind {self.kind}"
+        is_address = self.kind in (CACHE_LOST, CACHE_MOVED) and re.fullmatch(r"\S+:\d+(/\d+)?", self.subject)
+        subject = f"Redis {self.subject}" if is_address else self.subject
+        return phrase.format(subject) if phrase else f"a fault of the unknown kind {self.kind}"
 
     def allows(self, delivery: Redelivery, skew_ms: int = 0) -> bool:
         """Whether the guarantees name this fault for such a delivery, on its queue and at its time."""

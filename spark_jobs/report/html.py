@@ -144,6 +144,7 @@ article{border:1px solid var(--edge);border-left:4px solid var(--severity);borde
 margin:12px 0}article h3{font-size:17px;color:var(--ink);margin:0}article p,article ul{margin:4px 0}
 article table{font-size:13px;margin-bottom:10px}article td,article th{padding:3px 10px}
 article td.text:last-child{white-space:normal;max-width:none}
+article tr:has(>:nth-child(5))>.text{white-space:normal}
 @media(max-width:700px){article tr{display:block;border-bottom:1px solid var(--edge);padding:3px 0}
 article tr>.text{display:inline;border:0;padding:0;white-space:normal;overflow-wrap:anywhere}
 article .text+.text:before{content:" · ";color:var(--soft)}}

@@ -65,3 +65,8 @@ def test_a_month_of_flapping_stays_small():
     assert len(encode_faults(merged)) < 4_000_000
     assert merged[-1].shards == shards
     assert merge_faults(merged) == merged
+
+
+@pytest.mark.parametrize(("subject", "name"), [("10.0.0.7:6379", "Redis 10.0.0.7:6379"), ("redis-1", "redis-1")])
+def test_a_redis_without_a_name_is_called_redis(subject, name):
+    assert make_fault(subject=subject).describe() == f"the loss of {name}"

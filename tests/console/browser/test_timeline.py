@@ -8,6 +8,8 @@ import msgspec
 import pytest
 from playwright.sync_api import expect
 
+from spark_jobs.checks.findings import Kind
+from spark_jobs.report.findings import _examples
 from spark_jobs.report.html import STYLE
 from spark_jobs.report.timeline import render_timeline
 from spark_jobs.stream.exporter import serve_figures
@@ -77,3 +79,14 @@ def test_a_column_of_the_report_shows_its_messages(audited, look, size, theme):
     expect(frame.get_by_text(LOST_ID)).to_be_visible()
     assert frame.locator("html").evaluate("page => page.scrollWidth <= page.clientWidth")
     eye.picture(f"timeline-report-{theme}")
+
+
+@needs("chromium", "npm")
+def test_a_finding_with_a_cause_fits_the_report(audited, look, size, theme):
+    row = {"at_ms": 1, "queue": "steady-20270101T221013_ec53-17", "address": LOST_ID, "detail": "hidden until noon"}
+    table = _examples(Kind.HIDDEN_TOO_SHORT, [row | {"cause": "the loss of Redis 127.0.0.1:6379"}])
+    page = look(size, theme, base=audited).page
+
+    page.set_content(f"<!doctype html><style>{STYLE}</style><main><article>{table}</article></main>")
+
+    assert page.locator(".wide").evaluate("box => box.scrollWidth <= box.clientWidth")
