@@ -107,6 +107,10 @@ class Workload:
     is_pool: bool = False
     pause_ms: int = 0
     """A receiver's pause after an empty response."""
+    fifo_queues: int = 0
+    """So many of `queues` are FIFO queues; `is_fifo` makes all of them so."""
+    idle_s: float = 2.0
+    """How long a queue must stay empty to count as drained; after a failed call, a visibility timeout longer."""
 
     def __post_init__(self) -> None:
         if not _NAME.fullmatch(self.name):
@@ -114,16 +118,16 @@ class Workload:
         for name in ("queues", "messages", "receive_max", "bytes", "visibility_s"):
             if getattr(self, name) < 1:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: a workload needs at least 1.")
-        if self.is_pool and self.is_fifo:
+        if self.is_pool and (self.is_fifo or self.fifo_queues):
             raise BadWorkload("is_pool = true: a FIFO queue can't be a pool.")
-        spans = "process_ms", "wait_s", "ramp_ms", "sending_ms", "pause_ms"
-        for name in ("senders", "receivers", "listeners", "send_rate", "tenants", *spans):
+        spans = "process_ms", "wait_s", "ramp_ms", "sending_ms", "pause_ms", "idle_s"
+        for name in ("senders", "receivers", "listeners", "send_rate", "tenants", "fifo_queues", *spans):
             if not 0 <= getattr(self, name) < math.inf:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: it must be at least 0, and finite.")
         for name in ("quit_probability", "drop_probability"):
             if not 0 <= getattr(self, name) < 1:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: a probability is from 0 to below 1.")
-        most = {"receive_max": 10, "wait_s": 20, "visibility_s": 43_200, "bytes": 1_000_000}
+        most = {"receive_max": 10, "wait_s": 20, "visibility_s": 43_200, "bytes": 1_000_000, "fifo_queues": self.queues}
         for name, limit in most.items():
             if getattr(self, name) > limit:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: at most {limit:,} is possible.")
@@ -147,7 +151,8 @@ class Workload:
         if each >= self.messages:
             return self
         queues = self.queues if self.queues * self.senders <= messages else max(1, messages // self.senders)
-        return replace(self, messages=each, queues=queues, ramp_ms=self.ramp_ms * each // self.messages)
+        ramp_ms, fifo_queues = self.ramp_ms * each // self.messages, self.fifo_queues * queues // self.queues
+        return replace(self, messages=each, queues=queues, ramp_ms=ramp_ms, fifo_queues=fifo_queues)
 
 
 def from_toml(path: str) -> Workload:

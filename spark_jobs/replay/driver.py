@@ -80,7 +80,7 @@ def plan_clients(
     rng = random.Random(seed)
     client = LossyClient(endpoints[0], "driver", rng, access=read_access())
     parts: list[ClientSpec] = []
-    lacks, suffix = set(), ".fifo" if workload.is_fifo else ""
+    lacks = set()
 
     def create(name: str) -> tuple[str, str]:
         url = client.create_queue(name, workload.visibility_s)
@@ -97,7 +97,7 @@ def plan_clients(
             parts.append(replace(spec, listeners=listeners))
 
     for number in range(workload.queues):
-        own = f"{label}{number}"
+        own, suffix = f"{label}{number}", ".fifo" if workload.is_fifo or number < workload.fifo_queues else ""
         names = [f"{own}-{one}" for one in range(workload.listeners)] or [own]
         queues = [create(f"{run}-{name}{suffix}") for name in names]
         if workload.listeners:

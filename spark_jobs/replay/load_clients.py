@@ -140,6 +140,7 @@ class LoadClient:
         self._rng = random.Random(part.seed)
         self._client = LossyClient(part.endpoint, part.name, self._rng, workload.drop_probability, part.access)
         self._url = part.url
+        self._is_fifo = part.queue.endswith(".fifo")
         self._observe = observe
         self._is_sending = is_sending
         self._due: dict[str, int] = {}
@@ -170,7 +171,7 @@ class LoadClient:
                 late_s = time.monotonic() - due_s
                 lag_s = late_s if cpu.is_saturated() else time.monotonic() - max(due_s, free_s)
                 self._due = {"due_us": now_us() - int(late_s * 1e6), "lag_us": int(lag_s * 1e6)}
-            group = f"t{self._tenant()}" if load.tenants else "g" if load.is_fifo else ""
+            group = f"t{self._tenant()}" if load.tenants else "g" if self._is_fifo else ""
             self.send(index, load.bytes, group)
 
     def _tenant(self) -> int:
@@ -184,7 +185,7 @@ class LoadClient:
         content = Content(part.run, part.name, index, True)
         size = min(size, MESSAGE_BYTES_MAX - attribute_bytes(content))
         body = build_body(part.run, part.name, index, size, self._rng)
-        dedup_id = f"{part.run}-{part.name}-{index}" if self._workload.is_fifo else ""
+        dedup_id = f"{part.run}-{part.name}-{index}" if self._is_fifo else ""
         known: dict[str, Any] = {"sender": part.name, "index": index, "group": group}
         known |= {"md5": compute_md5(body), "hidden_ms": delay_s * 1_000} | self._due
         message = body, content, group, dedup_id, delay_s
@@ -218,7 +219,7 @@ class LoadClient:
         timeout, and messages still being sent after their send. When all is sent and nothing comes, calls are no longer
         lost on purpose: each might have taken a message, which would have to be waited for.
 
-            a call fails ──── visibility timeout + 2 s ────► the last receive begins ──► empty
+            a call fails ──── visibility timeout + idle_s ────► the last receive begins ──► empty
 
         Only a server that stays away for PATIENCE_S is left without that last receive."""
         load = self._workload
@@ -248,7 +249,7 @@ class LoadClient:
                 self._client.drop_probability = 0.0
 
     def _idle_s(self) -> float:
-        return 2.0 + (self._workload.visibility_s if self._comes_again else 0.0)
+        return self._workload.idle_s + (self._workload.visibility_s if self._comes_again else 0.0)
 
     def _process(self, messages: list[dict[str, Any]], began_us: int, ended_us: int) -> bool:
         """Records and deletes what a receive returned. False if there was nothing, or only what no delete removes."""

@@ -55,9 +55,11 @@ def _describe_workload(load: Workload) -> dict[str, str]:
         f"up to {_counted(load.receive_max, 'message')} a call, visibility timeout {load.visibility_s:,} s, "
         f"{load.process_ms:,} ms of work before a delete{'; only after the last send' if load.is_two_phase else ''}"
     )
+    fifo = load.queues if load.is_fifo else load.fifo_queues
+    kinds = {"standard": load.queues - fifo, "FIFO": fifo}
     return {
         "workload": load.name,
-        "queues": f"{load.queues:,} {'FIFO' if load.is_fifo else 'standard'}{groups}",
+        "queues": " and ".join(f"{count:,} {kind}" for kind, count in kinds.items() if count) + groups,
         "clients": f"{_counted(load.senders, 'sender')} and {_counted(load.receivers, 'receiver')} per queue",
         "messages": f"{load.total:,}, each of {_counted(load.bytes, 'byte')}",
         "receives": receives if load.receivers else "none",

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import random
 import re
 import signal
 import subprocess
@@ -51,14 +53,14 @@ def read_until(screen: IO[str], pattern: str) -> str:
     raise AssertionError(f"no line matches {pattern}:\n{printed}")
 
 
-def test_redis_is_killed_under_load_and_the_verdict_is_proven() -> None:
+def test_redis_is_killed_under_load_and_its_duplicates_are_explained() -> None:
     assert len(read_steps(_PAGE)) == _PAGE.count("\n$ ")
     start, shown = read_steps(_PAGE)[0]
     with terminal(start, brief_java()) as cluster:
         servers = read_until(cluster, "ready")
         assert is_as_shown(servers, shown), servers
         first, second = re.findall(r"^api (\S+)", servers, re.MULTILINE)
-        redis = re.findall(r"^redis \S+ pid (\d+)", servers, re.MULTILINE)[0]
+        address, redis = random.choice(re.findall(r"^redis (\S+) pid (\d+)", servers, re.MULTILINE))
         page = _PAGE.replace("FIRST_API", first).replace("SECOND_API", second).replace("REDIS_PID", redis)
         steps = iter(read_steps(page)[1:])
         variables, _ = next(steps)
@@ -76,3 +78,8 @@ def test_redis_is_killed_under_load_and_the_verdict_is_proven() -> None:
 
         with urlopen(f"{first}/ADMIN/queues", timeout=60) as console:
             assert "orders" in console.read().decode()
+
+    report = json.loads((ROOT / "build/audit/report.json").read_text())
+    assert f"explained by the loss of Redis {address} at" in report["statement"]["text"]
+    assert report["statement"]["explained"] == report["statement"]["duplicates"]
+    assert {row["queue"].endswith(".fifo") for row in report["tables"]["queues"]} == {False, True}

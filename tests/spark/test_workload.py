@@ -28,6 +28,7 @@ def test_scaling_keeps_the_shape() -> None:
     assert full.scaled(10**9) == full
     assert named("bdqs-0").scaled(30).total == 30
     assert Workload("one").scaled(1).total == 1
+    assert Workload("mixed", queues=20, fifo_queues=5).scaled(4).fifo_queues == 1
 
 
 def test_scaled_ramp_is_as_long_beside_its_sends_as_the_full_one() -> None:
@@ -54,6 +55,8 @@ def test_file_is_read_as_it_is_written(tmp_path: Path) -> None:
         ('name = "x"\nqueus = 1', "there is no queus"),
         ('name = "x"\nqueues = "many"', "should be of type int"),
         ('name = "x"\nis_fifo = 1', "should be of type bool"),
+        ('name = "x"\nfifo_queues = 2', "fifo_queues = 2: at most 1"),
+        ('name = "x"\nfifo_queues = 1\nis_pool = true', "can't be a pool"),
         ('name = "x"\nqueues = 0', "at least 1"),
         ('name = "x"\nprocess_ms = -1', "at least 0"),
         ('name = "x"\nquit_probability = 1.0', "a probability"),

@@ -78,6 +78,10 @@ def test_receiver_leaves_when_nothing_comes_and_nobody_sends(monkeypatch: pytest
     assert bench.now_s < 5
 
 
+def test_receiver_stays_for_a_late_message_as_long_as_the_workload_says(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert Bench(message_s=15.5).run(monkeypatch, replace(LOAD, idle_s=20), lambda: False).count("ok") == 1
+
+
 def test_receiver_stays_for_a_send_that_takes_long(monkeypatch: pytest.MonkeyPatch) -> None:
     bench = Bench(message_s=40.5)
 
