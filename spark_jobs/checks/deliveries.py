@@ -17,7 +17,7 @@ from pyspark.sql import DataFrame
 from cqs.events import EventName
 from cqs.faults import Redelivery
 from cqs.statement import Status
-from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence, Judgement
+from spark_jobs.checks.evidence import Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.history import History, Repeat, order_of
 from spark_jobs.checks.window import format_exactly
@@ -34,6 +34,7 @@ REASONS = {
     "again_after_delete": DELETED,
 }
 """The reasons of duplicates, by the name of their count."""
+_RACE_MS = 1_000
 LATE_CHANGE = "a change of visibility after the timeout had ended"
 
 
@@ -90,7 +91,8 @@ def _follows_late_change(history: History, place: int, skew_ms: int) -> bool:
     before, change, delivery = history.holds[place - 2 : place + 1]
     is_late = change.event == EventName.HIDDEN and before.hidden_until_ms <= change.at_ms + skew_ms
     takes = delivery, *history.select(EventName.GIVEN_BACK)
-    return is_late and any(abs(take.at_ms - change.at_ms) <= LOGGED_LATE_MS + skew_ms for take in takes)
+    from_ms, until_ms = before.hidden_until_ms - skew_ms, change.at_ms + skew_ms + _RACE_MS
+    return is_late and any(from_ms <= (take.received_ms or take.at_ms) <= until_ms for take in takes)
 
 
 def find_resends(messages: DataFrame) -> DataFrame:

@@ -98,7 +98,9 @@ class Evidence:
 
     def list_boundaries(self) -> list[int]:
         """Lists the times across which a later record of the oldest message can't stand for an earlier one."""
-        times = {doubt.from_ms - self.skew_ms - LOGGED_LATE_MS for doubt in self.doubts}
+        times = {
+            doubt.from_ms - self.skew_ms - LOGGED_LATE_MS for doubt in self.doubts if doubt.from_ms > self.forgotten_ms
+        }
         return sorted(times | {self.window.since_ms if self.window else 0})
 
     def _touches(self, doubt: Doubt, since_ms: int, until_ms: int) -> bool:
@@ -116,5 +118,5 @@ def list_doubts(gaps: Iterable[Gap], summaries: Iterable[FileSummary]) -> list[D
         is_end = gap.kind in (GapKind.NO_END, GapKind.NO_LAST)
         kind: DoubtKind = "damage" if gap.kind in CHANGED else "kill" if is_end else "gap"
         text = f"the crash of {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
-        doubts.append(Doubt(kind, text, gap.from_ms or 0, gap.until_ms or NEVER_MS))
+        doubts.append(Doubt(kind, text, max(gap.from_ms or 0, 0), gap.until_ms or NEVER_MS))
     return sorted(set(doubts), key=lambda doubt: (doubt.from_ms, doubt))

@@ -15,10 +15,11 @@ import msgspec
 
 from cqs.events import EventName
 from cqs.statement import WINDOW_MS, Status
-from spark_jobs.checks.evidence import Evidence, Judgement
+from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.queues import QueueFacts
-from spark_jobs.journal.tables import ARRIVED, CHANGES, ENDS, RECEIVES, SENDS, STORED, Step, to_arrow
+from spark_jobs.journal.integrity import NEVER_MS
+from spark_jobs.journal.tables import ARRIVED, CHANGES, ENDS, MISSING, RECEIVES, SENDS, STORED, Step, to_arrow
 
 GONE_MS = 60_000
 """A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
@@ -93,6 +94,8 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     last_received_ms: int | None = None
     stepped_ms: int | None = None
     """How much earlier than a delivery its end is, although the same server logged it later."""
+    missing_ms: int | None = None
+    """When a record first showed that it had left the store, if it has no end of its own."""
     stored_md5: str | None = None
     is_heard: bool = False
     """Something is known to have happened to it. Others were only stored, doubted or answered with."""
@@ -150,10 +153,8 @@ class History:
         self.queue = queues.get(message.uid) or QueueFacts()
         if not message.queue:
             message.account, message.queue = self.queue.account or "", self.queue.queue or ""
-        self.missing_ms: int | None = None
-        """When a record first showed that it had left the store."""
         self._compare_checksums()
-        self._find_fate()
+        self._find_fate(evidence)
         if not message.fate:
             self._find_absence(evidence)
         is_over = bool(message.fate) or message.is_missing or not message.is_known
@@ -212,33 +213,36 @@ class History:
             message.md5, message.stored_md5 = sent, max(stored, default="") or None
             message.received_md5_min, message.received_md5_max = min(later, default=None), max(later, default=None)
 
-    def _find_fate(self) -> None:
-        message, purge, deleted_ms = self.message, self.queue.purge, self.queue.deleted_ms
-        fates = {
-            "deleted": message.deleted_ms,
-            "moved": message.moved_ms,
-            "expired": message.expired_ms,
-            "purged": purge[1] if purge and message.generation < purge[0] and self._precedes(purge[1]) else None,
-            "queue deleted": deleted_ms if deleted_ms and self._precedes(deleted_ms) else None,
-        }
+    def _find_fate(self, evidence: Evidence) -> None:
+        message, queue = self.message, self.queue
+        fates = {"deleted": message.deleted_ms, "moved": message.moved_ms, "expired": message.expired_ms}
+        if not any(fates.values()):
+            if message.sent_ms is not None and message.last_ms <= evidence.settled_ms:
+                missing_ms = queue.find_missing_ms(max(message.sent_ms + evidence.skew_ms, self.address_ms), evidence)
+                times = missing_ms, *(step.at_ms for step in self.select(MISSING))
+                message.missing_ms = min(filter(None, times), default=None)
+            fates["purged"] = self._find_end(at_ms for after, at_ms in queue.purges if message.generation < after)
+            fates["queue deleted"] = self._find_end(filter(None, [queue.deleted_ms]))
         if message.is_heard:
             message.fate, message.ended_ms = next((one for one in fates.items() if one[1] is not None), ("", None))
 
     def _find_absence(self, evidence: Evidence) -> None:
         """A record of the oldest message decides only if nothing better is known: the store, or that it is drained."""
-        message, doubt = self.message, self.queue.doubt
-        if message.sent_ms is not None and message.last_ms <= evidence.settled_ms:
-            sent_ms = max(message.sent_ms + evidence.skew_ms, self.address_ms)
-            self.missing_ms = self.queue.find_missing_ms(sent_ms, evidence)
+        message = self.message
         if evidence.has_store:
             message.is_missing = (message.is_known or message.deliveries > 0) and not message.is_stored
         elif not evidence.is_drained:
-            message.is_missing = message.is_passed = self.missing_ms is not None
+            message.is_missing = message.is_passed = message.missing_ms is not None
         if message.is_missing or evidence.is_drained or not evidence.is_live:
-            if doubt and message.generation <= doubt[0] and self._precedes(doubt[1]):
+            if self._find_end(at_ms for generation, at_ms in self.queue.doubts if message.generation <= generation):
                 message.may_have_ended = "a purge or deletion of its queue had an unknown outcome"
             elif self.address_ms < evidence.dropped_ms:
                 message.may_have_ended = "it is older than any retention period"
 
-    def _precedes(self, emptied_ms: int) -> bool:
-        return (self.message.sent_ms or 0) <= emptied_ms + GONE_MS
+    def _find_end(self, times: Iterable[int]) -> int | None:
+        """Returns the first of these times at which emptying the queue ended the message: not once it was missing."""
+        from_ms, until_ms = (
+            (self.message.sent_ms or 0) - GONE_MS,
+            (self.message.missing_ms or NEVER_MS) + LOGGED_LATE_MS,
+        )
+        return min((at_ms for at_ms in times if from_ms <= at_ms <= until_ms), default=None)

@@ -47,7 +47,7 @@ IN_A_GAP = "its end may be among events that are missing from the journal"
 
 def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
     """Yields what there is to say of a message that has not ended, or that a pop has cost."""
-    message, gone_ms = history.message, history.missing_ms or evidence.read_ms
+    message, gone_ms = history.message, history.message.missing_ms or evidence.read_ms
     since_ms = message.sent_ms or message.first_received_ms
     seen_ms = max(message.sent_ms or 0, message.last_received_ms or 0)
     is_waiting = message.is_known and not message.deliveries and not message.fate

@@ -9,7 +9,7 @@ from typing import Any
 from pyspark.sql import DataFrame
 
 from cqs.events import EventName
-from spark_jobs.checks.evidence import Evidence
+from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
@@ -29,9 +29,9 @@ class QueueFacts:
     asked_ms: int = 0
     """The time of its last receive."""
     has_pops: bool = False
-    purge: tuple[int, int] | None = None
-    doubt: tuple[int, int] | None = None
-    """The generation and time of its last purge, and of its last purge or deletion with an unknown outcome."""
+    purges: list[tuple[int, int]] = field(default_factory=list)
+    doubts: list[tuple[int, int]] = field(default_factory=list)
+    """The generation and time of each purge, and of each purge or deletion with an unknown outcome."""
     deleted_ms: int | None = None
     records: list[tuple[int, int]] = field(default_factory=list)
     """When a server read the time of the oldest stored message (`cqs.node.oldest`), and that time."""
@@ -46,11 +46,15 @@ class QueueFacts:
 
 
 def merge_queue_steps(steps: DataFrame, evidence: Evidence) -> DataFrame:
-    """Selects the steps of whole queues, and merges those of a kind that no rule tells apart."""
+    """Selects the steps of whole queues, and merges those of a kind that no rule tells apart: the forgotten ones, and
+    settled ones without a gap, a purge or a deletion between them."""
     boundaries = ", ".join(f"{time_ms}L" for time_ms in evidence.list_boundaries())
-    period = f"if(at_ms > {evidence.recorded_ms}, at_ms, size(filter(array({boundaries}), ms -> ms <= at_ms)))"
+    is_record = event_in(EventName.ALIVE)
+    ends = f"count_if(NOT {is_record}) OVER (PARTITION BY uid ORDER BY at_ms + if({is_record}, {LOGGED_LATE_MS}, 0))"
+    period = f"""CASE WHEN at_ms > {evidence.recorded_ms} THEN at_ms WHEN at_ms <= {evidence.forgotten_ms} THEN -1
+        ELSE ends + size(filter(array({boundaries}), ms -> ms <= at_ms)) END"""
     latest = [f"max({name}) AS {name}" for name in ("at_ms", "generation", "oldest_ms")]
-    own = steps.where(_OF_A_QUEUE).selectExpr("*", f"{period} AS period")
+    own = steps.where(_OF_A_QUEUE).selectExpr("*", f"{ends} AS ends").selectExpr("*", f"{period} AS period")
     return aggregate(own, [*QUEUE, "event", "period"], *latest).drop("period")
 
 
@@ -85,9 +89,9 @@ def gather_facts(queues: Iterable[dict[str, Any]], steps: Iterable[dict[str, Any
         queue, at_ms = facts.setdefault(step["uid"], QueueFacts()), step["at_ms"]
         match step["event"]:
             case EventName.PURGED:
-                queue.purge = max(queue.purge or (0, 0), (step["generation"], at_ms))
+                queue.purges.append((step["generation"], at_ms))
             case EventName.QUEUE_DOUBTFUL:
-                queue.doubt = max(queue.doubt or (0, 0), (step["generation"], at_ms))
+                queue.doubts.append((step["generation"], at_ms))
             case EventName.QUEUE_DELETED:
                 queue.deleted_ms = min(queue.deleted_ms or at_ms, at_ms)
             case EventName.ALIVE:

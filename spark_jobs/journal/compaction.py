@@ -28,7 +28,7 @@ from spark_jobs.common.errors import JobError, UnknownVersion
 from spark_jobs.common.staging import hour_of, local_frame, read_parquet, timestamp_of, to_spark, write_hours
 from spark_jobs.journal.archive import read_file
 from spark_jobs.journal.decoding import BAD, SUMMARY, decode_files
-from spark_jobs.journal.integrity import FileSummary, check_integrity
+from spark_jobs.journal.integrity import FileSummary, check_integrity, select_unread
 from spark_jobs.journal.tables import EVENTS, event_in
 from spark_jobs.journal.writing import write_events
 
@@ -162,9 +162,9 @@ def _read(path: str) -> bytes:
 
 def _drop_repeats(events: DataFrame, new: Sequence[FileSummary], known: Sequence[FileSummary]) -> DataFrame:
     """Returns each event once; the very same rows if no files overlap."""
-    integrity = check_integrity(new)
-    if integrity.duplicates:
-        events = events.where(~F.col("path").isin(integrity.duplicates))
+    integrity = check_integrity(unread := select_unread(known, new))
+    if repeated := [*integrity.duplicates, *{file.path for file in new} - {file.path for file in unread}]:
+        events = events.where(~F.col("path").isin(repeated))
     if integrity.is_overlapping:
         events = events.dropDuplicates(["node", "incarnation", "number"])
     if read := [(one.node, one.incarnation, one.first, one.last) for one in known if any(map(one.overlaps, new))]:

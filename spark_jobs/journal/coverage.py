@@ -143,17 +143,6 @@ class Coverage:
 C = TypeVar("C", bound=Coverage)
 
 
-def select_unread(known: Sequence[FileSummary], new: Sequence[FileSummary]) -> list[FileSummary]:
-    """Without the files of which every line was read before."""
-    paths = {file.path for file in new if not any(_contains(one, file) for one in known)}
-    return [file for file in new if file.path in paths]
-
-
-def _contains(known: FileSummary, file: FileSummary) -> bool:
-    is_same = (known.node, known.incarnation) == (file.node, file.incarnation)
-    return known.node != "" and is_same and known.first <= file.first and file.last <= known.last
-
-
 def advance(
     then: C, new: Sequence[FileSummary], delays: Delays, clock_ms: int, find_gaps: Callable[[int], Sequence[Gap]]
 ) -> C:

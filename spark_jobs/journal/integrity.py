@@ -213,6 +213,18 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
     )
 
 
+def select_unread(known: Sequence[FileSummary], new: Sequence[FileSummary]) -> list[FileSummary]:
+    """Leaves out the files that were read before. A good copy of a damaged one is left out too: it would close the gap,
+    but not take back what was misread."""
+
+    def is_read(file: FileSummary) -> bool:
+        same = filter(file.overlaps, known)
+        return any(one.is_torn or not one.is_sound or one.first <= file.first <= file.last <= one.last for one in same)
+
+    paths = {file.path for file in new if not is_read(file)}
+    return [file for file in new if file.path in paths]
+
+
 def find_run_ids(files: Sequence[FileSummary]) -> dict[Place, str]:
     """The id of each incarnation's run, where its own files or the record tell it."""
     matched = {place: run.id for place, run in _match(files, _collect_runs(files)).items()}
@@ -393,11 +405,13 @@ def _gaps(files: Sequence[FileSummary], followed_ms: int | None, run: Run | None
     until_ms = followed_ms if followed_ms is not None and followed_ms >= from_ms else None
     if all(file.is_torn for file in ends):
         return found
+    is_brief = (until_ms or NEVER_MS) - from_ms <= CRASH_MS_MAX
     has_died = until_ms is not None and not (run and run.is_stopped)
     if not any(file.is_closed for file in ends):
-        found.append(replace(_gap(GapKind.NO_END, end, None, from_ms, until_ms), is_crash=has_died))
+        is_crash = has_died and (is_brief or end.path.endswith(".gz"))  # An open file may be an old copy.
+        found.append(replace(_gap(GapKind.NO_END, end, None, from_ms, until_ms), is_crash=is_crash))
     elif not any(file.is_last for file in ends) and (followed_ms is not None or not is_running):
-        is_crash = has_died and run is not None and run.ended_ms - from_ms <= CRASH_MS_MAX
+        is_crash = has_died and run is not None and is_brief
         found.append(replace(_gap(GapKind.NO_LAST, end, None, from_ms, until_ms), is_crash=is_crash))
     return found
 

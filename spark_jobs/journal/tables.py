@@ -38,6 +38,8 @@ ARRIVED = "arrived"
 """The step with which a moved message begins its life in the other queue."""
 STORED = "stored"
 """The step that says that the store has the message."""
+MISSING = "missing"
+"""The step that reminds a reopened message of when it was first known to have left the store."""
 QUEUE = ["account", "queue", "uid"]
 
 

@@ -66,7 +66,7 @@ def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list
     facts, touched = gather_facts((), rows["steps"]), {row["file"] for row in rows["named"]}
     for row in rows["ranges"]:
         queue = facts.get(row["uid"]) or QueueFacts()
-        is_emptied = queue.deleted_ms or (queue.purge and row["generation"] < queue.purge[0])
+        is_emptied = queue.deleted_ms or any(row["generation"] < generation for generation, _ in queue.purges)
         if is_emptied or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
             touched.add(row["file"])
     return sorted(touched)

@@ -108,7 +108,7 @@ class Batch:
         behind = summarize_queues(steps.where("is_new"), self.now.to_evidence(self.delays)).select(*BEHIND).collect()
         self.now = replace(self.now.with_inferred(doubt_clocks(behind)), taken_back=taken)
         if reopened := reopen(self.tables, steps, self.then, list_changed_times(self.then, self.now), late, self.stage):
-            steps = union_all(steps, reopened.messages.selectExpr("inline(steps)"))
+            steps = union_all(steps, reopened.select_steps())
         return steps, parked.where(~F.col("file").isin(taken)), reopened
 
     def _infer_nodes(self, judged: Judged) -> list[Doubt]:

@@ -20,7 +20,7 @@ from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import FINDINGS
 from spark_jobs.checks.messages import add_steps
 from spark_jobs.common.staging import aggregate, materialize, to_spark, union_all
-from spark_jobs.journal.tables import sent_at_ms
+from spark_jobs.journal.tables import MISSING, sent_at_ms
 from spark_jobs.stream.checkpoint import StateMetadata
 from spark_jobs.stream.tables import TableChanges, name_partition
 
@@ -33,6 +33,12 @@ class Reopened:
 
     messages: DataFrame
     findings: DataFrame
+
+    def select_steps(self) -> DataFrame:
+        """Selects their steps. The record that showed one to be missing has been merged with later ones since."""
+        missing = self.messages.where(f"is_missing AND NOT array_contains(steps.event, '{MISSING}')")
+        reminders = missing.selectExpr("address", "uid", f"'{MISSING}' AS event", "missing_ms AS at_ms")
+        return union_all(self.messages.selectExpr("inline(steps)"), reminders)
 
 
 def list_changed_times(then: StateMetadata, now: StateMetadata) -> list[Span]:
@@ -59,10 +65,10 @@ def reopen(
     old = steps.where(f"address != '' AND address < '{text_of(first_at(max(then.settled_ms, 0) + 1))}'")
     wanted = aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")
     if changed:
-        found = tables.read("findings", to_spark(FINDINGS), tables.list_partitions("findings", then.forgotten_ms))
+        found = tables.read("findings", to_spark(FINDINGS), tables.list_partitions("messages"))
         found = found.where(f"{IS_NOTABLE} AND found_ms >= {min(changed)[0] - HOUR_MS}")
         wanted = union_all(wanted, found.selectExpr("explode(array_remove(array(address, other), '')) AS address"))
-    times = [ms for (ms,) in wanted.selectExpr(f"{sent_at_ms()} DIV {HOUR_MS} * {HOUR_MS}").distinct().collect()]
+    times = [ms or 0 for (ms,) in wanted.selectExpr(f"{sent_at_ms()} DIV {HOUR_MS} * {HOUR_MS}").distinct().collect()]
     hours, schema = set(map(name_partition, times)), to_spark(add_steps())
     if late:
         from_ms, until_ms = min(late)[0], max(end for _, end in late)

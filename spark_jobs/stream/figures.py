@@ -103,7 +103,7 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
     totals, integrity = now.figures["totals"], check_integrity(now.files, is_running=True)
     popped = totals["lost_to_single_delivery"]
     statement = build_statement(now.ledger, find_period(now, delays), now.to_evidence(delays), now.latest_ms, popped)
-    doubts_ms = now.latest_ms - DAY_MS if since_ms is None else since_ms
+    doubts_ms = max(since_ms or 0, now.latest_ms - DAY_MS)
     verdict = decide_verdict(
         Totals(
             totals["acknowledged"], holes=statement.undecided, found={Kind.LOST_TO_POP: popped}, skew_ms=now.skew_ms

@@ -20,13 +20,13 @@ from spark_jobs.common import files
 from spark_jobs.common.errors import JobError, NoJournal, UnknownVersion
 from spark_jobs.common.failures import SPARK_FAILURES
 from spark_jobs.common.session import fit_session
-from spark_jobs.common.staging import write_parquet
+from spark_jobs.common.staging import name_hour, write_parquet
 from spark_jobs.journal import coverage
 from spark_jobs.journal.archive import INCOMING, connect, describe_unreadable
 from spark_jobs.journal.compaction import Compacted, compact, summarize_files
 from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.files import find_abandoned_files
-from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
+from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, select_unread
 from spark_jobs.journal.tables import DEFAULTS, select_steps
 from spark_jobs.stream import backlog, state
 from spark_jobs.stream.batch import Batch
@@ -66,7 +66,7 @@ class Stream:
         self._archive = connect(options.folders[0]) if options.is_archive else None
         self._idle: dict[str, FileSummary] = {}
         """The files without activity that were read since the last batch, by URL."""
-        self._said = ""
+        self._said = self._kept_hour = ""
         if self._stored.figures:
             self._finish_batch()
 
@@ -139,7 +139,7 @@ class Stream:
         _check_version(read, is_first=not then.files)
         if any(file.bad for file in read.summaries):
             write_parquet(read.bad, f"{tables.new}/bad_lines/batch={here.number}")
-        new, clock_ms = coverage.select_unread(then.files, read.summaries), _read_clock_ms()
+        new, clock_ms = select_unread(then.files, read.summaries), _read_clock_ms()
         late = [(one.first_ms, one.active_ms) for one in new if one.active_ms and one.first_ms <= then.settled_ms]
         steps = state.clamp_times(select_steps(read.events.fillna(DEFAULTS)), clock_ms, delays.limit_ms(clock_ms))
         batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables)
@@ -171,15 +171,17 @@ class Stream:
             unreadable = [Gap(GapKind.UNREADABLE, "", "", path, None, None, None) for path in sorted(silent)]
             return [*find_abandoned_files(folders, mark_ms), *unreadable]
 
-        unread = coverage.select_unread(then.files, [file for file in new if file.path not in empty])
+        unread = select_unread(then.files, [file for file in new if file.path not in empty])
         return coverage.advance(then, unread, self._options.delays, _read_clock_ms(), find_gaps)
 
     def _finish_batch(self) -> None:
         """Publishes what the complete state has, and removes what only earlier ones needed. Idempotent."""
         output, here, now = self._output, self._directory, self._stored
-        TableChanges(self._spark, output, f"{here.folder}/new", now.replaced).apply(
-            now.settled_ms - self._options.keep_ms
-        )
+        tables, kept_ms = TableChanges(self._spark, output, f"{here.folder}/new", now.replaced), now.forgotten_ms
+        tables.apply(now.settled_ms)
+        if self._kept_hour != name_hour(kept_ms):
+            tables.expire(kept_ms)
+            self._kept_hour = name_hour(kept_ms)
         self._publish(now)
         backlog.remove_files(f"{output}/backlog", now.taken_back)
         old = [f"states/{number}" for number in list_batches(f"{output}/states") if number < here.number]

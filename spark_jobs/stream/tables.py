@@ -16,11 +16,11 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql.types import StructType
 
+from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.common import files
 from spark_jobs.common.staging import hour_of, name_hour, read_parquet, write_hours
 
 TABLES = ("events", "messages", "findings", "verdicts", "lost", "bad_lines")
-_EXPIRING = ("events", "messages")
 
 
 @dataclass(slots=True)
@@ -63,15 +63,21 @@ class TableChanges:
         names = {path.rpartition("/")[2] for path in files.find(self.output, f"{table}/hour=*")}
         return {name for name in names if name_partition(from_ms) <= name <= name_partition(until_ms)}
 
-    def apply(self, kept_ms: int) -> None:
-        """Changes the tables, and removes the hours of events and messages from before `kept_ms`. Idempotent."""
+    def apply(self, settled_ms: int) -> None:
+        """Changes the tables. A file of messages is named after the hour in which they were closed. Idempotent."""
         files.remove(*(f"{self.output}/{name}" for name in self.replaced))
         for name in _list(self.new, "*/*"):
-            files.move(f"{self.new}/{name}", f"{self.output}/{name}")
-        for table in _EXPIRING:
-            old = self.list_partitions(table, 0, kept_ms) - {name_partition(kept_ms)}
-            files.remove(*(f"{self.output}/{table}/{name}" for name in old))
+            closed = f".{name_hour(settled_ms)}" if name.startswith("messages/") else ""
+            files.move(f"{self.new}/{name}", f"{self.output}/{name.removesuffix('.parquet')}{closed}.parquet")
         files.remove(self.new)
+
+    def expire(self, kept_ms: int) -> None:
+        """Removes the events that happened, and the messages that were closed, before the hour of that time."""
+        files.remove(*(f"{self.output}/events/{hour}" for hour in self.list_partitions("events", 0, kept_ms - HOUR_MS)))
+        for hour in self.list_partitions("messages", 0, kept_ms - HOUR_MS):
+            names = _list(self.output, f"messages/{hour}")
+            old = [name for name in names if name.split(".")[-2] < name_hour(kept_ms)]
+            files.remove(*(f"{self.output}/{name}" for name in ([f"messages/{hour}"] if old == names else old)))
 
 
 def name_partition(time_ms: int) -> str:

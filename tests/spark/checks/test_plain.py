@@ -50,7 +50,7 @@ def to_table(steps):
 @settings(max_examples=40, deadline=None)
 def test_shortcut_gives_the_rows_of_the_full_rules_however_the_steps_are_batched(rng, batch_rows):
     messages = [draw_message(rng, text_of(first_at(1 + 30_000 * number))) for number in range(100)]
-    queues = {7: QueueFacts(purge=rng.choice([None, (1, 3)]), deleted_ms=rng.choice([None, 3]), records=[(5, 5)])}
+    queues = {7: QueueFacts(purges=[(1, 3)] * rng.randrange(2), deleted_ms=rng.choice([None, 3]), records=[(5, 5)])}
     evidence = Evidence(
         **{name: rng.randrange(9) for name in ("began_ms", "dropped_ms", "settled_ms", "skew_ms")},
         **{name: rng.random() < 0.5 for name in ("has_store", "is_drained", "is_live")},

@@ -59,7 +59,7 @@ def test_lost_cache_explains_neither_a_resurrection_nor_an_early_fifo_delivery()
 
 
 @pytest.mark.parametrize(
-    ("hidden_s", "again_s", "status"), [(231, 232, "explained"), (229, 232, "violation"), (231, 250, "violation")]
+    ("hidden_s", "again_s", "status"), [(231, 232, "explained"), (229, 232, "violation"), (231, 235, "violation")]
 )
 def test_change_after_the_timeout_explains_only_a_receive_that_raced_with_it(hidden_s, again_s, status):
     change = step("hidden", hidden_s, received_ms=200_000, receive_number=200)
@@ -79,3 +79,11 @@ def test_older_message_counts_in_the_window_in_which_it_was_first_missed():
     assert judge_since(200_000, GONE) == [("lost", "violation")]
     assert judge_since(400_000, GONE) == []
     assert judge_since(400_000, None) == [("open before the window", "open")]
+
+
+def test_purge_ends_only_what_was_not_missing_before():
+    def judge_purges(*times):
+        return judge(SENT, queue=QueueFacts(records=GONE.records, purges=list(enumerate(times, 1))))
+
+    assert judge_purges(400_000) == [("lost", "violation")]
+    assert judge_purges(305_000) == judge_purges(200_000, 400_000) == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import asdict, replace
 
-from spark_jobs.journal.integrity import FileSummary, GapKind, Integrity, check_integrity, condense
+from spark_jobs.journal.integrity import FileSummary, GapKind, Integrity, check_integrity, condense, select_unread
 
 
 def summary(
@@ -196,3 +196,21 @@ def test_fewer_summaries_are_judged_as_all_are() -> None:
 
         names = ("is_overlapping", "gaps", "sampled", "lines", "bad", "pruned")
         assert {name: told[name] for name in names} == {name: expected[name] for name in names}, seed
+
+
+def test_old_copy_of_an_open_file_does_not_pass_for_a_crash():
+    def is_crash(path, later_ms):
+        last = replace(summary(1, 9, closed=False), path=path)
+        successor = replace(summary(1, 9, incarnation="next"), predecessor=last.incarnation, begun_ms=later_ms)
+        [gap] = check_integrity([last, successor]).gaps
+        return gap.is_crash
+
+    assert is_crash("a.jsonl.open", 60_000) and is_crash("a.jsonl.gz", 7_200_000)
+    assert not is_crash("a.jsonl.open", 7_200_000)
+
+
+def test_whole_file_completes_one_that_was_cut_but_not_one_that_was_misread():
+    cut, whole = summary(1, 5, closed=False), summary(1, 9)
+
+    assert select_unread([cut], [whole]) == [whole]
+    assert select_unread([replace(cut, lines=4)], [whole]) == select_unread([replace(cut, is_torn=True)], [whole]) == []

@@ -1,5 +1,6 @@
 """What the audit says of running servers: through traffic, faults, crashes, late files and its own restarts."""
 
+import gzip
 import re
 import shutil
 from pathlib import Path
@@ -307,3 +308,56 @@ def test_journal_without_its_first_files_is_proven_at_any_url(servers, mounted):
 
     assert servers.read_answer()[0] == "proven"
     servers.check_against_batch()
+
+
+@pytest.mark.extended
+def test_loss_keeps_its_time_through_a_purge_and_a_late_file(servers):
+    orders = servers.queue("orders")
+    servers.send(orders, 5)
+    servers.record(orders)
+    servers.wait(120)
+    assert servers.stream()[1].lost == 5
+
+    cleared_ms = servers.clock.now_ms()
+    servers.record(orders)
+    servers.send(orders, 2)
+    servers.record(servers.purge(orders))
+    servers.cut_off = {"api-2"}
+    for _ in range(2):
+        servers.wait(300)
+        servers.stream()
+    servers.cut_off = set()
+    servers.wait(60)
+
+    assert servers.stream()[1].text.endswith(" 2 ended, 0 open, 5 lost.")
+    servers.check_against_batch()
+    assert servers.stream(since_ms=cleared_ms)[0] == "proven"
+
+
+@pytest.mark.extended
+def test_message_is_kept_from_its_end_and_old_records_are_merged(servers, spark):
+    orders = servers.queue("orders")
+    [old] = servers.send(orders, 1)
+    for number in range(3):
+        servers.record(orders, old)
+        servers.wait(90)
+        servers.crash(f"api-{3 + number}")
+    servers.tick(80 * HOUR_S * 1_000)
+    servers.consume(orders, old)
+    servers.wait(120)
+    servers.stream()
+    servers.receive(orders, old)
+    servers.wait(120)
+
+    assert servers.stream()[1].text.endswith(" 1 ended, 0 open, 0 lost. 1 violation: resurrected.")
+    assert spark.read.parquet(str(servers.output / "states/1/queues")).count() == 1
+
+
+@pytest.mark.extended
+def test_damaged_address_does_not_stop_the_stream(servers):
+    [message] = servers.send(servers.queue("orders"), 1)
+    servers.wait(120)
+    for path in Path(servers.url).rglob("*.gz"):
+        path.write_bytes(gzip.compress(gzip.decompress(path.read_bytes()).replace(message.message_id.encode(), b" ")))
+
+    assert servers.stream()[0] == "unproven"

@@ -9,7 +9,7 @@ import pytest
 
 from cqs.runs import Run, encode_runs
 from spark_jobs.journal import coverage
-from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
+from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, select_unread
 from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
 from spark_jobs.stream.migration import open_state
 
@@ -42,7 +42,7 @@ class Stream:
 
     def read(self, turn, *files, found=()):
         then = coverage.rewind(self.now, DELAYS, time_of(turn))
-        unread = coverage.select_unread(then.files, files)
+        unread = select_unread(then.files, files)
         self.now = coverage.advance(then, unread, DELAYS, time_of(turn), lambda _: found)
         self.gaps = self.now.gaps
         self.doubted_ms = max(
