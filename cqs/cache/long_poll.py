@@ -191,8 +191,8 @@ class Waiters:
         return {*self._queues, *self._watches}
 
     def is_idle(self) -> bool:
-        """Whether no waiter looks for messages or is about to."""
-        return all(waiter.is_idle for queue in self._queues.values() for waiter in queue.waiters)
+        """Whether no long poll looks for messages or is about to. One that was parked looks without a waiter."""
+        return not self._watches and all(waiter.is_idle for queue in self._queues.values() for waiter in queue.waiters)
 
     def count(self, queue_uid: int) -> int:
         queue = self._queues.get(queue_uid)

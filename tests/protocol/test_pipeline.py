@@ -465,6 +465,19 @@ async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share
     assert site.dispatcher.admission.answers.free == site.dispatcher.admission.answers.capacity
 
 
+async def test_waiters_are_not_idle_while_a_poll_that_was_parked_looks(patient):
+    """`cqs.testing.Server.advance` returns when they are."""
+    site = await Site().open()
+    waiters, take, seen = site.bench.engine.waiters, site.bench.cache.take, []
+    await park(site, 1)
+    site.bench.cache.take = lambda *args: seen.append(waiters.is_idle()) or take(*args)
+
+    waiters.wake_all(site.queues[0].uid)
+
+    await yield_until(lambda: seen and waiters.is_idle())
+    assert seen == [False]
+
+
 async def test_a_woken_poll_that_gets_nothing_is_woken_again(patient):
     site = await open_fifo()
     first, second = await park(site, 2, "q.fifo")
