@@ -31,18 +31,27 @@ def _read_cpu_s() -> float:
     return sum(map(int, Path("/proc/stat").read_text().split()[1:4])) / os.sysconf("SC_CLK_TCK")
 
 
+def _build_environment(checkout: Path) -> dict[str, str]:
+    """`cqs audit` would otherwise import the installed code, whatever its directory."""
+    return os.environ | {"PYTHONPATH": str(checkout.resolve())}
+
+
 def _measure_batch(messages: int, checkout: Path, folder: Path) -> float:
     write_journal(folder / "journal", messages, random.Random(1), repeat_every=20)
     began_s = _read_cpu_s()
     command = [*_CQS, "audit", "batch", f"{folder}/journal", f"--output={folder}/out"]
-    subprocess.run(command, cwd=checkout, check=True, capture_output=True)
+    subprocess.run(command, cwd=checkout, env=_build_environment(checkout), check=True, capture_output=True)
     return _read_cpu_s() - began_s
 
 
 @contextmanager
 def _running(checkout: Path, *words: str) -> Iterator[None]:
     with subprocess.Popen(
-        [*_CQS, *words], cwd=checkout, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        [*_CQS, *words],
+        cwd=checkout,
+        env=_build_environment(checkout),
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
     ) as process:
         try:
             yield

@@ -21,7 +21,7 @@ from cqs.util.plural import counted, plural
 from spark_jobs.checks.evidence import CLOCKS, MISSING_NODE
 from spark_jobs.checks.findings import Kind, Tally, Totals
 from spark_jobs.checks.publishes import Publishes
-from spark_jobs.journal.integrity import Gap, Integrity
+from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 
 _FILES_NAMED = 3
 _DROPS_NAMED = 3
@@ -174,7 +174,8 @@ def _named(gaps: Sequence[Gap]) -> str:
     """The kinds of gaps, and the files or servers concerned."""
     files: dict[str, list[str]] = {}
     for gap in gaps:
-        files.setdefault(gap.kind.value, []).append(PurePosixPath(gap.path).name or gap.node)
+        name = "" if gap.kind is GapKind.NO_LAST else PurePosixPath(gap.path).name
+        files.setdefault(gap.kind.value, []).append(name or gap.node)
     return "; ".join(f"{kind}: {_few(sorted(set(names)))}" for kind, names in sorted(files.items()))
 
 

@@ -14,6 +14,8 @@ import tempfile
 from pathlib import Path
 from unittest.mock import patch
 
+from pyarrow import compute, parquet
+
 from cqs.journal.options import JournalOptions
 from cqs.testing.journal import JournalHere
 from spark_jobs.common.session import start_session
@@ -64,6 +66,7 @@ def _write_journals(directory: Path) -> None:
     for queue, messages in zip(queues, sent, strict=True):
         golden.delete(queue, messages[7])
         golden.consume(queue, *messages[8:11])
+        golden.delete(queue, messages[1])  # Its steps are read back from the table of messages.
     golden.tick(20 * DELAY_MS)
     golden.consume(queues[0], *golden.send(queues[0], 1))
     golden.close()
@@ -78,9 +81,13 @@ def main(name: str) -> None:
             run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
         shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
         replace_path(target / "output", temporary, PLACEHOLDER)
+        for path in (target / "output" / "events").rglob("*.parquet"):
+            events = parquet.ParquetFile(path).read()
+            paths = compute.replace_substring(events["path"], temporary, PLACEHOLDER)
+            parquet.write_table(events.set_column(events.schema.get_field_index("path"), "path", paths), path)
         shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
         figures = run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
-    expected = {part: figures[part] for part in ("totals", "queues", "tenants", "runs", "waiting")}
+    expected = {part: figures[part] for part in ("totals", "queues", "tenants", "runs", "waiting", "statement")}
     (target / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
 
 

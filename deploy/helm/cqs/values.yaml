@@ -95,7 +95,7 @@ audit:
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 3Gi}
-  # The volume with the audit's state and findings, and six hours of events (--keep), at about 200 bytes a message.
+  # The volume with the audit's state and findings, and six hours of events (--keep), at about 600 bytes a message.
   # Kubernetes does not let an upgrade change these.
   storage:
     size: 10Gi

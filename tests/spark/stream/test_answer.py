@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from cqs.faults import CACHE_LOST, Fault
 from cqs.ids import ms_of, text_of
@@ -16,6 +17,7 @@ from spark_jobs.stream.checkpoint import StateDirectory
 from spark_jobs.stream.runner import Options, Stream
 from tests.spark.at_random import QUEUES, AtRandom
 from tests.spark.running import Running
+from tests.unit.deploy.test_monitoring import AUDITED
 
 HOUR_S = 3_600
 GUIDE = Path(__file__).parents[3] / "docs/guides/audit.md"
@@ -79,6 +81,8 @@ def test_open_messages_a_crash_and_explained_duplicates_spoil_nothing_until_a_lo
     assert (state, statement.lost, statement.violations, statement.explained) == ("violated", 1, 1, 3)
     assert (judge_window(statement, lost), judge_window(statement, waiting)) == ("violated", "proven")
     assert servers.read_gauge("last_loss_seconds") == servers.clock.now_ms() / 1_000
+    page = text_string_to_metric_families((servers.output / "cqs_audit.prom").read_text())
+    assert {one.name: tuple(one.labels) for family in page for one in family.samples}.items() >= AUDITED.items()
     servers.check_against_batch()
     assert servers.stream(since_ms=servers.clock.now_ms()) == ("proven", statement)
 

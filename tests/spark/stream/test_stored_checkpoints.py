@@ -13,7 +13,7 @@ from tests.spark.streams import run
         "f086ad4",
         *(
             pytest.param(name, marks=pytest.mark.extended)
-            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3")
+            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4")
         ),
     ],
 )
@@ -25,4 +25,5 @@ def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
     figures = run(spark, tmp_path / "journal", output=tmp_path / "output", delay_ms=DELAY_MS)
 
     assert (expected["totals"]["acknowledged"], expected["waiting"]) == (38, 3)
+    assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [34, 3, 1]
     assert restrict(figures, expected) == expected
