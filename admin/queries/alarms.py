@@ -22,6 +22,7 @@ from ..context import RequestContext
 from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
 from .queue_list import get_ring
+from .statements import is_stalled
 from .topics import list_troubled
 
 SHOWN_MAX = 12
@@ -65,6 +66,22 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
     found += _failed_moves(context)
     found += _stalls_and_losses(context, lambda name: name.account == context.account)
     return sorted(found)
+
+
+async def find_audit_alarms(context: RequestContext) -> list[Alarm]:
+    """Finds the alarm of a streaming audit that has seen a violation, or gives no current answer."""
+    about, path = context.console.about, context.links.to("/reports")
+    if not (about.audit_url and context.is_server_account):
+        return []
+    live = await context.console.live_audit.get()
+    if live.figures is None:
+        return [Alarm(WARNING, -1e16, f"The audit {live.problem}.", path, "See")]
+    if live.figures.verdict.state == "violated":
+        return [Alarm(DANGER, -1e17, "The audit has found a lost message or a broken guarantee.", path, "See")]
+    is_behind = live.statement and is_stalled(live.statement, context.now_ms, is_uploaded=bool(about.journal_url))
+    if is_behind or live.figures.is_stale(context.now_ms):
+        return [Alarm(WARNING, -1e16, "The audit's answer is out of date.", path, "See")]
+    return []
 
 
 def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:

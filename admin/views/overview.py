@@ -10,7 +10,14 @@ from cqs.metrics.timeseries import Ring
 from cqs.node import statistics
 
 from ..context import RequestContext
-from ..queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms, find_shard_alarms, find_topic_alarms
+from ..queries.alarms import (
+    SHOWN_MAX,
+    find_alarms,
+    find_audit_alarms,
+    find_cluster_alarms,
+    find_shard_alarms,
+    find_topic_alarms,
+)
 from ..queries.queue_list import fullest
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import Snippets, snippets
@@ -49,7 +56,12 @@ async def show(context: RequestContext) -> web.StreamResponse:
         find_cluster_alarms(context, locate_nodes(context.console.engine.cluster.datacenter, nodes or (), remote))
     )
     alarms = sorted(
-        [*find_alarms(context, problem, parts), *await find_shard_alarms(context), *await find_topic_alarms(context)]
+        [
+            *find_alarms(context, problem, parts),
+            *await find_shard_alarms(context),
+            *await find_topic_alarms(context),
+            *await find_audit_alarms(context),
+        ]
     )
     totals = compute_totals(context)
     top = fullest(context.console.engine, context.account, TOP_MAX)

@@ -7,6 +7,7 @@ import asyncio
 import shlex
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 from aiohttp import web
 
@@ -55,6 +56,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     live = await context.console.live_audit.get() if about.audit_url else None
     losses = live.figures.lost if live and live.figures else ()
     statement = live.statement if live else None
+    port = urlsplit(about.audit_url).port or 9400
     journal = shlex.quote(str(about.journal_url or about.journal or "JOURNAL_DIR"))
     return context.page(
         "reports.html",
@@ -68,7 +70,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
         losses=[one for one in losses if context.viewer.sees(one.account or "")],
         rows_max=LIVE_ROWS_MAX,
         verdict_kinds=reports.VERDICT_KINDS,
-        stream_command=f"cqs audit stream {journal} --output audit --metrics-port 9325",
+        stream_command=f"cqs audit stream {journal} --output audit --metrics-port {port}",
     )
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -117,6 +118,9 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
         statement.lost,
         is_running=now.is_running,
     )
+    if since_ms:
+        scope = f"this verdict leaves out what was found before {format_minute(since_ms)} UTC (--since)"
+        verdict = replace(verdict, reasons=(scope, *verdict.reasons))
     figures = (
         {"verdict": verdict, "statement": statement}
         | now.figures

@@ -62,6 +62,21 @@ async def test_a_proof_ends_when_the_audit_falls_behind_or_stops(desk, tmp_path,
     assert "cqs audit stream" in page.words
 
 
+@pytest.mark.parametrize(
+    ("figures", "told"),
+    [
+        ({}, "Nothing needs attention"),
+        ({"verdict": {"state": "violated"}}, "The audit has found a lost message"),
+        ({"read_until_ms": 1}, "answer is out of date"),
+        ({"totals": []}, "other than an audit's figures"),
+    ],
+)
+async def test_the_overview_is_not_green_while_the_audit_is_not(desk, tmp_path, figures, told):
+    publish(desk, tmp_path, **figures)
+
+    assert told in (await desk.get("/")).words
+
+
 async def test_an_event_from_the_future_keeps_no_proof_fresh(desk, tmp_path):
     publish(desk, tmp_path, read_until_ms=desk.bench.clock.now_ms() + 2 * STALE_MS)
 

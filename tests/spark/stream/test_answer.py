@@ -85,6 +85,7 @@ def test_open_messages_a_crash_and_explained_duplicates_spoil_nothing_until_a_lo
     assert {one.name: tuple(one.labels) for family in page for one in family.samples}.items() >= AUDITED.items()
     servers.check_against_batch()
     assert servers.stream(since_ms=servers.clock.now_ms()) == ("proven", statement)
+    assert "leaves out what was found before" in (servers.output / "figures.json").read_text()
 
     queries = re.search(r"```sql\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1].replace("MESSAGE_ID", *ids(early[0]))
     history, wrong, windows = (
