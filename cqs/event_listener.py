@@ -68,6 +68,14 @@ class EventListener(Protocol):
         """What became of one attempt to post a copy to its webhook."""
 
 
+class ConsumerListener(Protocol):
+    """Is told each call of a client that receives, deletes or changes messages (`cqs.events.ConsumerCalls`)."""
+
+    def count(
+        self, queue: Queue, action: str, size: int, wait_ms: int = 0, took_ms: int = 0, is_empty: bool = False
+    ) -> None: ...
+
+
 class NullListener:
     """Ignores everything: for tools and tests that need no listener."""
 

@@ -33,6 +33,8 @@ STATED_MAX = 128
 """Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
 DEFINITION_REPEAT_MS = 300_000
 """A queue that gets messages is described again after so long."""
+SLOT_MS = 20
+"""Calls of consumers that begin within one slot are counted together, which bounds their record."""
 MESSAGE_ACTIONS = (
     *("SendMessage", "SendMessageBatch", "Publish", "PublishBatch", "ReceiveMessage", "PopMessages"),
     *("ChangeMessageVisibility", "ChangeMessageVisibilityBatch", "ChangeLeases", "DeleteMessage", "DeleteMessageBatch"),
@@ -54,6 +56,19 @@ class CallCounts(msgspec.Struct, frozen=True):
     action: str
     failed: int
     buckets: list[tuple[float, int]]
+
+
+class ConsumerCalls(msgspec.Struct, frozen=True):
+    """Equal calls that received, deleted or changed messages of the queue `account/name`. `size` is the number of
+    entries, or the most messages that a receive asked for. `counts`: so many ms after `from_ms`, so many began."""
+
+    queue: str
+    action: str
+    size: int
+    wait_ms: int
+    is_empty: bool
+    from_ms: int
+    counts: list[tuple[int, int]]
 
 
 class EventName(StrEnum):
@@ -189,6 +204,10 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive: a list of `CallCounts` as JSON."""
     faults: str = ""
     """alive: the faults that this server has seen since its last such event (`cqs.faults`)."""
+    consumers: str = ""
+    """alive: `ConsumerCalls` as JSON."""
+    batch_ids: str = ""
+    """alive: the ids of a batch that may have duplicates, separated by spaces."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -342,6 +342,9 @@ class Pipeline:
         part = delete.find_part(self._engine, queue, handles)
         if part is None:
             raise _NotJoinable
+        if consumers := self._engine.consumers:
+            for call in group.calls:
+                consumers.count(queue, group.operation.name, len(call.given.entries) if group.is_batch else 1)
         write = _Write(group, part)
         if not self._engine.tuning.is_local:
             return self._commit_alone(write, queue, self._delete([write]), started_ns)
@@ -412,6 +415,11 @@ class Pipeline:
             return
         finally:
             permit.resize(0)
+        if consumers := engine.consumers:
+            wait_ms, now_ns = receive.get_wait_ms(queue, wish), perf_counter_ns()
+            for call in group.calls[: len(replies)]:
+                took_ms = (now_ns - (call.arrived_ns or started_ns)) // 1_000_000
+                consumers.count(queue, _RECEIVE.name, wish.count_max, wait_ms, took_ms)
         self._answer(group, replies, started_ns)
         if group.calls and may_park and replies:
             self._poll_again(msgspec.structs.replace(group, calls=_take_calls(group)), queue, started_ns)

@@ -64,6 +64,8 @@ class Alive(NamedTuple):
     definition: str = ""
     calls: str = ""
     faults: str = ""
+    consumers: str = ""
+    batch_ids: str = ""
 
 
 _NAMES = {

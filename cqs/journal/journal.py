@@ -19,6 +19,7 @@ from cqs.clock import Clock
 from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName
 from cqs.faults import Fault, encode_faults
 from cqs.journal.buffer import Alive, Buffer, measure_attributes
+from cqs.journal.consumers import ConsumerCounter
 from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
@@ -29,7 +30,7 @@ from cqs.runs import Run, encode_runs
 from cqs.topic import Copy, CopyOutcome, Published, Topic
 
 NOTHING_MS = 1_000
-"""Empty receives of a queue are summed up for about this long."""
+"""Empty receives of a queue, and the calls of its consumers, are summed up for about this long."""
 BEAT_MS = 10_000
 """At least this often, a line says that everything reported before is written (`spark_jobs.checks.window`)."""
 _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_ms=0)
@@ -53,6 +54,8 @@ class Journal:
         self._nothing: dict[int, tuple[Queue, int, int]] = {}
         """By uid: the queue, the number of empty receives, and the time of the last one."""
         self._nothing_since_ms = 0
+        self.consumers = ConsumerCounter(clock) if rules.sample_every == 1 else None
+        self._consumers_since_ms = 0
         self.buffer = Buffer(rules.buffer_bytes_max, clock)
         told = self.buffer.told
         self._sent, self._deleted = told[EventName.SENT], told[EventName.DELETED]
@@ -202,10 +205,12 @@ class Journal:
         self.tell_nothing()
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(0, self.run, runs)])
 
-    def tell_batch(self, first_id: str, size: int) -> None:
+    def tell_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
         """So many messages came in one call. Their sends can't show that, since concurrent calls are joined."""
         if self._sample_every == 1:
-            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size)])
+            self.buffer.put(
+                EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size, batch_ids=all_ids)]
+            )
 
     def tell_definition(self, definition: Definition) -> None:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(definition=encode(definition).decode())])
@@ -213,7 +218,12 @@ class Journal:
     def tell_calls(self, counts: Sequence[CallCounts]) -> None:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(calls=encode(counts).decode())])
 
+    def _tell_consumers(self) -> None:
+        self._consumers_since_ms, calls = self._now_ms(), self.consumers.take() if self.consumers else ()
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(consumers=encode(one).decode()) for one in calls])
+
     def _tell_workload(self) -> None:
+        self._tell_consumers()
         used, self._used = self._used, {}
         self.on_beat(list(used.values()))
 
@@ -230,6 +240,8 @@ class Journal:
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""
         now_ms = self._now_ms()
+        if not 0 <= now_ms - self._consumers_since_ms < NOTHING_MS:
+            self._tell_consumers()
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
             self._tell_workload()

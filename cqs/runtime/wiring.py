@@ -276,6 +276,7 @@ async def engine_of(
         key_ring=key_ring or KeyRing(),
         tuning=tuning,
         on_batch=journal.tell_batch if journal else None,
+        consumers=journal.consumers if journal else None,
     )
 
 

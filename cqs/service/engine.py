@@ -19,7 +19,7 @@ from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
 from cqs.coherence.private_cache import fence_private
 from cqs.coherence.registry import Registry
-from cqs.event_listener import EventListener
+from cqs.event_listener import ConsumerListener, EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
@@ -98,8 +98,9 @@ class Engine:
     """Its listener receives events only if it is, or is part of, `listener`."""
     raw_store: Store | None = None
     """The store below `cqs.coherence.sealing`; None = that is `store`."""
-    on_batch: Callable[[str, int], None] | None = None
-    """Gets the id of the first message of each SendMessageBatch, and their number."""
+    on_batch: Callable[[str, int, str], None] | None = None
+    """Gets the id of the first message of each SendMessageBatch, their number, and `cqs.events.Line.batch_ids`."""
+    consumers: ConsumerListener | None = None
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)

@@ -62,7 +62,8 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
 def report_batch(engine: Engine, results: list[Sent | SqsError]) -> list[Sent | SqsError]:
     """Tells the journal that these are the results of one call, and returns them."""
     if engine.on_batch is not None and (sent := [one for one in results if isinstance(one, Sent)]):
-        engine.on_batch(sent[0].message_id, len(sent))
+        may_repeat = any(one.sequence or one.is_duplicate for one in sent)
+        engine.on_batch(sent[0].message_id, len(sent), " ".join([one.message_id for one in sent]) if may_repeat else "")
     return results
 
 
@@ -93,6 +94,8 @@ async def delete_message_batch(context: Context, request: DeleteMessageBatchRequ
     """Raises what fails the whole call."""
     queue = await context.queue(request.queue_url)
     ids = parameters.check_entries(request)
+    if consumers := context.engine.consumers:
+        consumers.count(queue, "DeleteMessageBatch", len(ids))
     errors = await delete.delete_batch(context.engine, queue, [entry.receipt_handle for entry in request.entries])
     return to_delete_batch_result(ids, errors)
 
@@ -119,6 +122,8 @@ async def change_message_visibility_batch(
             ids.append(entry.id)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))
+    if consumers := context.engine.consumers:
+        consumers.count(queue, "ChangeMessageVisibilityBatch", len(request.entries))
     answers = await visibility.change_batch(context.engine, queue, changes) if changes else []
     done, refused = _sorted_out(ids, answers)
     return ChangeMessageVisibilityBatchResult(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from time import perf_counter_ns
 
 import msgspec
 
@@ -90,13 +91,17 @@ async def receive_message(
     wish = parse_receive(request, queue, context.caller, context.permit, is_pop)
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
+    wait_ms, began_ns = receive.get_wait_ms(queue, wish), perf_counter_ns()
     if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
-        left_ms = receive.get_wait_ms(queue, wish) - read_held_ms(context.head) - context.request.waited_ms
+        left_ms = wait_ms - read_held_ms(context.head) - context.request.waited_ms
         wish = msgspec.structs.replace(wish, wait_ms=max(0, left_ms))
     try:
         deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     except StoreBehind as error:
         raise to_receive_error(error, wish) from error.__cause__
+    if consumers := context.engine.consumers:
+        action, took_ms = "PopMessages" if is_pop else "ReceiveMessage", (perf_counter_ns() - began_ns) // 1_000_000
+        consumers.count(queue, action, wish.count_max, wait_ms, context.request.waited_ms + took_ms, not deliveries)
     if deliveries:
         context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
@@ -133,6 +138,8 @@ async def pop_messages(context: Context, request: PopMessagesRequest) -> Receive
 
 async def delete_message(context: Context, request: DeleteMessageRequest) -> None:
     queue = await context.queue(request.queue_url)
+    if consumers := context.engine.consumers:
+        consumers.count(queue, "DeleteMessage", 1)
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
@@ -212,4 +219,6 @@ def system_attributes(message: StoredMessage, receive_count: int, first_receive_
 async def change_message_visibility(context: Context, request: ChangeMessageVisibilityRequest) -> None:
     queue = await context.queue(request.queue_url)
     timeout_ms = parameters.visibility_ms(request.visibility_timeout)
+    if consumers := context.engine.consumers:
+        consumers.count(queue, "ChangeMessageVisibility", 1)
     await visibility.change(context.engine, queue, request.receipt_handle, timeout_ms)

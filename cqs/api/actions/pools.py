@@ -46,6 +46,8 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
     entries, changes, failed = _parse_entries(request.entries, lambda entry: _parse_change(context, queue, entry))
     for permission in {_PERMISSIONS[one.kind] for one in changes}:
         context.access.authorize(context.caller, permission, queue)
+    if consumers := context.engine.consumers:
+        consumers.count(queue, "ChangeLeases", len(request.entries))
     successful = []
     for entry, result in zip(entries, await leases.change(context.engine, queue, changes), strict=True):
         if isinstance(result, SqsError):
