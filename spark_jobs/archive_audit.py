@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -12,11 +13,11 @@ from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.window import Window
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.session import settings_for_size
-from spark_jobs.journal.archive import connect, describe_unreadable, is_archive
+from spark_jobs.journal.archive import connect, describe_unreadable, find_first_hour_ms, has_journal_files, is_archive
 from spark_jobs.journal.integrity import GapKind
-from spark_jobs.journal.pruning import EVERYTHING
+from spark_jobs.journal.pruning import EVERYTHING, TimeRange
 from spark_jobs.journal.reader import list_journal
-from spark_jobs.journal.recent import RECENT_MS, await_uploads, find_oldest_ms
+from spark_jobs.journal.recent import FIRST_UPLOAD_S, RECENT_MS, await_uploads, find_oldest_ms
 from spark_jobs.stores.live import now_ms
 
 
@@ -43,6 +44,21 @@ def audit_archives(
                 return found
             sys.stderr.write("audit: older files are read too, since the recent ones refer to them\n")
     return audit_hours(rules)
+
+
+def check_journals(folders: Sequence[str]) -> None:
+    """Raises JobError unless each can be read, and has files. A server that has just started is given time for its
+    first upload."""
+    for folder in folders:
+        for attempt in range(FIRST_UPLOAD_S):
+            try:
+                if find_first_hour_ms(connect(folder)) if is_archive(folder) else has_journal_files(folder):
+                    break
+            except OSError as error:
+                raise JobError(describe_unreadable(folder, error)) from error
+            sys.stderr.write("" if attempt else f"audit: waiting for the first journal file in {folder}\n")
+            time.sleep(1)
+        list_journal([folder], TimeRange(now_ms() - RECENT_MS, None))
 
 
 def _await_window(url: str, window: Window) -> int:

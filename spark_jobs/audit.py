@@ -9,8 +9,8 @@ driver, except for the few that a report shows. `python -m spark_jobs FOLDER` is
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 import msgspec
@@ -44,6 +44,7 @@ from spark_jobs.journal.archive import is_archive
 from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, Coverage, Delays, advance
 from spark_jobs.journal.integrity import NEVER_MS, Integrity
 from spark_jobs.journal.reader import Journal, read_journal
+from spark_jobs.journal.renaming import rename_journal
 from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
 from spark_jobs.stores.live import now_ms
 
@@ -72,6 +73,8 @@ class Rules:
     """The period that is judged; None: everything."""
     queue_prefix: str = ""
     """If given, only the queues whose names begin with it are judged, and no topics."""
+    names: Mapping[str, str] = field(default_factory=dict)
+    """The names that the results give to these queues and topics."""
     is_excerpt: bool = False
     """The folders lack the files from before the window's reach."""
     gone_before_ms: int = 0
@@ -112,13 +115,16 @@ def audit(
     NoJournal, UnknownVersion."""
     try:
         reach = rules.window.reach if rules.window else None
-        journal = read_journal(spark, folders, f"{output}/stage", reach, f"{output}/events")
+        table = f"{output}/stage/events" if rules.names else f"{output}/events"
+        journal = read_journal(spark, folders, f"{output}/stage", reach, table)
         if rules.window and rules.gone_before_ms:
             journal = _omit_gone_messages(journal, rules.gone_before_ms, rules.window)
         if rules.queue_prefix:
             events = journal.events.where(F.col("queue").startswith(rules.queue_prefix))
             journal = replace(journal, events=events, publishes=None)
             stored = stored and stored.join(events.select("uid").distinct(), "uid", "left_semi")
+        if rules.names:
+            journal = rename_journal(journal, rules.names, rules.queue_prefix, table, output)
         bucket_ms = rules.bucket_ms or choose_span(journal.began_ms, journal.ended_ms, rules.window)
         live = _cover_running_servers(journal, folders, rules) if stored is None else None
         return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored, live)

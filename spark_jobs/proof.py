@@ -29,11 +29,12 @@ from typing import Any
 from pyspark.sql import DataFrame, SparkSession
 
 from cqs.util.plural import counted
+from spark_jobs.archive_audit import audit_archives, check_journals
 from spark_jobs.audit import OUTPUT_TABLES, Audit, Rules, audit
-from spark_jobs.checks.verdict import EXIT_CODES, format_figures, format_verdict_line
+from spark_jobs.checks.verdict import EXIT_CODES, State, format_figures, format_verdict_line
 from spark_jobs.clients.audit import audit_clients
 from spark_jobs.clients.differences import can_compare, compare_views
-from spark_jobs.clients.performance import judge_pace, measure_run
+from spark_jobs.clients.performance import Pace, judge_pace, measure_run
 from spark_jobs.common import files
 from spark_jobs.common.arguments import (
     check_journal_dirs,
@@ -50,7 +51,7 @@ from spark_jobs.common.arguments import (
     remove_passwords,
     speed,
 )
-from spark_jobs.common.errors import JobError
+from spark_jobs.common.errors import EndpointFailed, JobError, NoJournal
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.ownership import OF_REPLAY, check_inputs_outside
 from spark_jobs.common.session import (
@@ -66,15 +67,13 @@ from spark_jobs.common.staging import coalesce_if_small
 from spark_jobs.common.workers import NEEDED, NEEDED_BY_REPLAY, prepare_workers
 from spark_jobs.journal.archive import INCOMING, is_archive
 from spark_jobs.replay import limits
-from spark_jobs.replay.caller import Replay
 from spark_jobs.replay.client_checks import check_total_queue, count_faults_by_span, describe_faults, measure_load
-from spark_jobs.replay.connection import read_access
-from spark_jobs.replay.driver import read_observations, replay
+from spark_jobs.replay.driver import read_observations, replay, replay_recorded
 from spark_jobs.replay.endpoint import check_endpoint, remove_queues, remove_topics
-from spark_jobs.replay.lossy_client import CallRejected, OutcomeUnknown
-from spark_jobs.replay.names import list_names, rename
+from spark_jobs.replay.fidelity import compare_calls
 from spark_jobs.replay.notes import Note, count_notes, describe_notes
-from spark_jobs.replay.recorded import replay_recorded
+from spark_jobs.replay.plan import Replay, list_names
+from spark_jobs.replay.protocol import read_access
 from spark_jobs.replay.recording import Recording, Selection, read_recording, read_source
 from spark_jobs.replay.resources import NO_TOPICS
 from spark_jobs.replay.servers import DATA, Target, check_data, run_nodes, run_server
@@ -110,6 +109,8 @@ class Run:
     began_ms: int
     notes: list[str] = field(default_factory=list)
     """What the target can't do of a workload."""
+    failures: list[str] = field(default_factory=list)
+    """What went wrong after the load had begun. The report is written all the same."""
 
     @property
     def is_table(self) -> bool:
@@ -138,8 +139,6 @@ def main(given: Sequence[str] | None = None, prog: str = _PROG) -> int:
         return _prove(_plan(options, command))
     except JobError as error:
         return report_failure(str(error))
-    except (CallRejected, OutcomeUnknown) as error:
-        return report_failure(f"{' or '.join(options.endpoint or ['the server'])} failed: {error}")
     except SPARK_FAILURES as error:
         return report_failure(describe_failure(error, options.memory))
 
@@ -153,6 +152,7 @@ def check(given: Sequence[str]) -> None:
 
 def _plan(options: argparse.Namespace, command: str) -> Run:
     _reject_ignored(options)
+    read_access()
     options.messages = MESSAGES if options.messages is None else options.messages
     options.speed = 1.0 if options.speed is None else options.speed
     whole = None if options.recorded else _choose_workload(options)
@@ -211,7 +211,9 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
     )
     limits.add_limit_arguments(parser)
     parser.add_argument("--endpoint", type=endpoint, action="append", metavar="URL", help="use this SQS server")
-    parser.add_argument("--journal", type=location, action="append", metavar="FOLDER", help="its journal, if it is CQS")
+    parser.add_argument(
+        "--journal", type=location, action="append", metavar="FOLDER", help="its journal or journal_url"
+    )
     add_store_arguments(parser, has_data_dir=False)
     parser.set_defaults(keyspace="")
     parser.add_argument("--redis", default="spawn", metavar="URL", help="Redis of the nodes (default: private)")
@@ -280,6 +282,9 @@ def _prove(run: Run) -> int:
             before = _prepare_output(options) if is_remote else before
             journals = [*(options.recorded or ()), *(options.journal or ())]
             prepare_workers(spark, journals, options.output, (*NEEDED, *NEEDED_BY_REPLAY))
+            check_journals(options.journal or ())
+            if options.endpoint and (stored := read_store(spark, options, "", is_running=True)):
+                stored.isEmpty()
             recording = until_audited.enter_context(_read_recording(spark, run)) if options.recorded else None
             if options.endpoint:
                 target = until_audited.enter_context(_use_servers(run, recording))
@@ -288,21 +293,24 @@ def _prove(run: Run) -> int:
                 with _start_servers(options) as target:
                     _run_load(spark, run, target, recording)
             seen = coalesce_if_small(read_observations(spark, run.observations, run.name))
-            views = _audit_views(spark, run, target, seen)
-            answer = _judge_performance(run, target, recording, views, seen)
-            views = rename(views, run.name, answer.names)
+            is_stopped = bool(run.failures)
+            views = _audit_views(spark, run, target, seen, list_names(recording.plan) if recording else {})
+            answer = _judge_performance(run, target, recording, views, seen, is_stopped=is_stopped)
             page = _write_report(run, target, views, seen, before, answer)
     finally:
         stop_session(spark)
     for name, view in views.by_name.items():
         _log(f"{name}: {format_figures(view.totals, view.verdict)}")
     _log(*views.verdict.reasons, f"the figures of the verdict are from the {views.leading}")
-    _log(*answer.notes, f"{answer.pace}. {answer.reason}", *(f"limit broken: {one}" for one in answer.broken_limits))
+    _log(*answer.notes, f"{answer.headline}. {answer.reason}", *answer.other_calls)
+    _log(*(f"limit broken: {one}" for one in answer.broken_limits))
     if views.statement:
         _log(views.statement.text)
     for row in [paper_table.HEAD, ["--:"] * len(paper_table.HEAD), *answer.paper_table] if run.is_table else ():
         sys.stdout.write(f"| {' | '.join(row)} |\n")
     sys.stdout.write(format_verdict_line(views.by_name[views.leading].totals, views.verdict, page) + "\n")
+    if run.failures and views.verdict.state is not State.VIOLATED:
+        return report_failure(run.failures[0])
     return EXIT_CODES[views.verdict.state] or (limits.EXIT_CODE if answer.broken_limits else 0)
 
 
@@ -319,7 +327,10 @@ def _read_recording(spark: SparkSession, run: Run) -> Iterator[Recording]:
     folders, stage = run.options.recorded, f"{run.options.output}/{INCOMING}"
     files.remove(stage)
     try:
-        yield read_recording(read_source(spark, folders, run.part, stage), run.part, stage, ", ".join(folders))
+        journal, options = read_source(spark, folders, run.part, stage), run.options
+        yield read_recording(
+            journal, run.part, stage, ", ".join(folders), options.speed, is_prompt=options.prompt_consumers
+        )
     finally:
         files.remove(stage)
 
@@ -330,10 +341,10 @@ def _use_servers(run: Run, recording: Recording | None) -> Iterator[Target]:
     try:
         yield Target(tuple(run.options.endpoint), tuple(run.options.journal or ()))
     finally:
-        _log(*(f"could not remove the queue {left}" for left in remove_queues(run.options.endpoint[0], run.name)))
+        _log(*(f"could not remove the queue {left}" for left in remove_queues(run.options.endpoint, run.name)))
         has_topics = recording and any(topic.arn for topic in recording.plan.topics.values())
         if has_topics or (run.workload and run.workload.listeners and NO_TOPICS not in run.notes):
-            _log(*(f"could not remove the topic {left}" for left in remove_topics(run.options.endpoint[0], run.name)))
+            _log(*(f"could not remove the topic {left}" for left in remove_topics(run.options.endpoint, run.name)))
 
 
 def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target]:
@@ -346,10 +357,15 @@ def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target
 def _run_load(spark: SparkSession, run: Run, target: Target, recording: Recording | None) -> None:
     """A server that fails is told in one line, without the stack trace that Spark logs for its task."""
     spark.sparkContext.setLogLevel("OFF")
-    if recording is None:
-        _play_workloads(spark, run, target)
-    else:
-        _play_recording(run, target, recording)
+    try:
+        if recording is None:
+            _play_workloads(spark, run, target)
+        else:
+            _play_recording(run, target, recording)
+    except EndpointFailed as error:
+        if not files.exists(f"{run.observations}/role=all/run={run.name}"):
+            raise
+        run.failures.append(f"the load was stopped: {error}")
     spark.sparkContext.setLogLevel("ERROR")
 
 
@@ -364,19 +380,28 @@ def _play_workloads(spark: SparkSession, run: Run, target: Target) -> None:
 
 def _play_recording(run: Run, target: Target, recording: Recording) -> None:
     options, recorded = run.options, recording.performance
-    length = f", {recorded.sending_s / options.speed:.0f} s long," if options.speed else ""
+    length = f", {recording.length_ms / 1_000 / options.speed:.0f} s long," if options.speed else ""
     what = f"{counted(recorded.sent, 'message')} of {', '.join(options.recorded)}{length}"
     _log(f"replaying {what} against {' and '.join(target.endpoints)}")
     played = Replay(run.name, recording.plan, target.endpoints, read_access(), options.speed, options.prompt_consumers)
     replay_recorded(recording.calls, played, run.observations, _log)
 
 
-def _judge_performance(run: Run, target: Target, recording: Recording | None, views: Views, seen: DataFrame) -> Answer:
+def _judge_performance(
+    run: Run, target: Target, recording: Recording | None, views: Views, seen: DataFrame, *, is_stopped: bool
+) -> Answer:
     plan, recorded = (recording.plan, recording.performance) if recording else (None, None)
-    queues = plan.queues.values() if plan and not run.options.prompt_consumers else ()
-    measured = measure_run(seen, [queue.name for queue in queues if not queue.is_consumed])
+    queues = plan.queues.values() if plan else ()
+    measured = measure_run(seen, [queue.label for queue in queues if not queue.is_consumed])
     noted = count_notes(seen) if recording else {}
-    pace, reason = judge_pace(measured, recorded, run.options.speed, has_paused=Note.PAUSE in noted)
+    pace, reason = judge_pace(
+        measured, recorded, run.options.speed, has_paused=Note.PAUSE in noted, has_queued=Note.GROUP_WAIT in noted
+    )
+    if is_stopped:
+        pace, reason = Pace.SERVER, "It kept failing, so the rest of the load was not played."
+    other_calls, is_same_load = (
+        compare_calls(measured, recorded, plan) if plan and recorded and not is_stopped else ([], True)
+    )
     if run.workload and run.workload.drop_probability and run.workload.send_rate:
         reason += " That includes the time lost by calls that were dropped on purpose."
     audited = views.by_name[views.leading].tables["queues"]
@@ -388,27 +413,34 @@ def _judge_performance(run: Run, target: Target, recording: Recording | None, vi
         subject=" and ".join(target.endpoints) + f", at speed {run.options.speed:g}" * bool(recording),
         broken_limits=limits.list_broken_limits(run.options, measured, pace),
         notes=[*plan.notes, *describe_notes(noted)] if plan else run.notes,
+        other_calls=other_calls,
+        is_same_load=is_same_load,
         names=list_names(plan) if plan else {},
         paper_table=paper_table.measure_table(seen, audited, len(target.endpoints)) if run.is_table else (),
     )
 
 
-def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame) -> Views:
+def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame, names: dict[str, str]) -> Views:
     _log("auditing")
     options, output = run.options, run.options.output
     rules = Rules(
-        is_drained=run.workload is None or run.workload.receivers > 0,
+        is_drained=not run.failures and (run.workload is None or run.workload.receivers > 0),
+        names=names,
         has_all_nodes=options.all_nodes or not options.endpoint,
         skew_ms=options.clock_skew_ms,
         bucket_ms=SPAN_MS,
     )
-    if not target.journals:
-        return Views(audit_clients(seen, f"{output}/clients", rules))
-    journal = _audit_journal(spark, run, target, rules)
+    try:
+        journal = _audit_journal(spark, run, target, rules) if target.journals else None
+    except (JobError, *SPARK_FAILURES) as error:
+        journal, reason = None, error if isinstance(error, JobError) else describe_failure(error, options.memory)
+        run.failures.append(f"only the clients' view was audited: {reason}")
+    if journal is None:
+        return Views(audit_clients(seen, f"{output}/clients", rules), failures=tuple(run.failures))
     found = spark.read.parquet(escape_glob(f"{output}/findings"))
     clients = audit_clients(seen, f"{output}/clients", rules, found)
-    if not can_compare(journal):
-        return Views(clients, journal)
+    if run.failures or not can_compare(journal):
+        return Views(clients, journal, failures=tuple(run.failures))
     logged, lives = (spark.read.parquet(escape_glob(f"{output}/{name}")) for name in ("lives", "clients/lives"))
     return Views(clients, journal, compare_views(journal, clients, logged, lives, seen, f"{output}/differences"))
 
@@ -421,9 +453,14 @@ def _audit_journal(spark: SparkSession, run: Run, target: Target, rules: Rules) 
         return audit(spark, target.journals, options.output, rules, read())
     time.sleep((MARGIN_MS + 2 * rules.skew_ms) / 1_000)
     asked = WindowOptions(lambda _: run.began_ms - rules.skew_ms, None, MARGIN_MS, rules.skew_ms, retention_ms=0)
-    stored, window = snapshot_store(read, asked, target.journals, f"{options.output}/stage/store")
+    stored, window = snapshot_store(read, asked, target.journals, f"{options.output}/{INCOMING}/store")
     rules = replace(rules, window=window, queue_prefix=f"{run.name}-")
-    found = audit(spark, target.journals, options.output, rules, stored)
+    try:
+        found = audit_archives(spark, target.journals, options.output, rules, stored)
+    finally:
+        files.remove(f"{options.output}/{INCOMING}")
+    if not found.totals.acknowledged:
+        raise NoJournal(f"{', '.join(target.journals)} has no message of this run: is it the target's journal?")
     check_clock_not_ahead(found.until_ms, rules.skew_ms)
     return found
 

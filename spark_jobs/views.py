@@ -46,6 +46,8 @@ class Views:
     clients: Audit
     journal: Audit | None = None
     differences: Differences = Differences()
+    failures: tuple[str, ...] = ()
+    """Why the load was stopped, or the journal could not be audited."""
 
     @property
     def by_name(self) -> dict[str, Audit]:
@@ -71,4 +73,5 @@ class Views:
         leading = self.by_name[self.leading].verdict
         reasons = [f"{name}: {reason}" for name, view in self.by_name.items() for reason in view.verdict.reasons]
         differ = [f"the views differ: {reason}" for reason in self.differences.reasons]
-        return replace(leading, state=State.VIOLATED if differ else leading.state, reasons=(*differ, *reasons))
+        state = State.UNPROVEN if self.failures and leading.state is State.PROVEN else leading.state
+        return replace(leading, state=State.VIOLATED if differ else state, reasons=(*self.failures, *differ, *reasons))

@@ -111,6 +111,8 @@ class Workload:
     """So many of `queues` are FIFO queues; `is_fifo` makes all of them so."""
     idle_s: float = 2.0
     """How long a queue must stay empty to count as drained; after a failed call, a visibility timeout longer."""
+    has_workers: bool = False
+    """A receiver hands its messages to workers, and polls on while they are processed."""
 
     def __post_init__(self) -> None:
         if not _NAME.fullmatch(self.name):
@@ -195,8 +197,9 @@ def cqs_table(goal: int) -> Workload:
 
 def cqs_row(goal: int) -> Workload:
     """The same with the paper's short polls. Its receivers made about 100 calls a second each when nearly all were
-    empty, at 2 ms a call: hence the pause."""
-    return replace(cqs_table(goal), wait_s=0, pause_ms=7)
+    empty, at 2 ms a call: hence the pause. They took 775 messages a second, where twenty that did the work themselves
+    could take 444: hence the workers."""
+    return replace(cqs_table(goal), wait_s=0, pause_ms=7, has_workers=True)
 
 
 def bdqs(failure: float = 0.0) -> Workload:

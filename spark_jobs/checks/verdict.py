@@ -266,7 +266,7 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
     wrong = [describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
     wrong += [counted(totals.of(kind), *text) for kind, text in _TEXTS.items() if totals.of(kind)]
     unended = (
-        (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting"),
+        (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting, or have expired"),
         (totals.held, "received and never deleted, and did not come again"),
     )
     doubts = [f"{counted(count, 'message was', 'messages were')} {text}" for count, text in unended if count]
@@ -278,7 +278,8 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
         return Verdict(State.VIOLATED, lost if lost or not doubts else None, (*wrong, *doubts, *notes))
     if doubts:
         return Verdict(State.UNPROVEN, None, (*doubts, *notes))
-    return Verdict(State.PROVEN, 0, ("every acknowledged message was received unchanged, and deleted", *notes))
+    end = "deleted, unless it was moved or has expired" if totals.ended_otherwise else "deleted"
+    return Verdict(State.PROVEN, 0, (f"every acknowledged message was received unchanged, and {end}", *notes))
 
 
 def format_figures(totals: Totals, verdict: Verdict) -> str:

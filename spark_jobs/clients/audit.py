@@ -40,9 +40,8 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules, explained: DataFra
     stage = f"{output}/stage"
     sends = materialize(tables.summarize_sends(calls), f"{stage}/sends")
     steps = materialize(tables.select_steps(calls, sends), f"{stage}/steps")
-    lifecycles = write_parquet(
-        tables.mark_dead_letters(tables.build_lifecycles(sends, steps), calls), f"{output}/lives"
-    )
+    lifecycles = tables.mark_dead_letters(tables.build_lifecycles(sends, steps), calls)
+    lifecycles = write_parquet(tables.mark_expired(lifecycles, calls), f"{output}/lives")
     transitions = materialize(tables.build_transitions(steps), f"{stage}/transitions")
     places = materialize(tables.find_places(lifecycles), f"{stage}/places")
     fifo = check_timeline(tables.build_timeline(lifecycles, steps, transitions, places), 2_000 * rules.skew_ms)

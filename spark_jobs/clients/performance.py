@@ -27,6 +27,14 @@ class Latency(msgspec.Struct, frozen=True):
     p99_ms: float
 
 
+class CallCount(msgspec.Struct, frozen=True):
+    """The calls of one action, of which some emptied the queues after the recorded ones, and some others failed."""
+
+    calls: int
+    draining: int = 0
+    failed: int = 0
+
+
 class Performance(msgspec.Struct, frozen=True, kw_only=True):
     """None = unknown. `backlog`: the most messages that were due and not yet received; `wait_`: for how long. Neither
     covers queues from which nobody received in the recording."""
@@ -47,7 +55,10 @@ class Performance(msgspec.Struct, frozen=True, kw_only=True):
     late_p99_ms: float | None = None
     """From when a send was due until it was acknowledged."""
     lag_p99_ms: float | None = None
-    """The part of that which the generator caused."""
+    """How late the generator began the calls of the action for which that was worst."""
+    receive_p99_ms: float | None = None
+    """How much longer a receive took than it was willing to wait."""
+    counts: dict[str, CallCount] = {}
 
     @property
     def rate(self) -> float | None:
@@ -67,9 +78,10 @@ class Pace(StrEnum):
 
 
 def judge_pace(
-    run: Performance, recorded: Performance | None, speed: float, *, has_paused: bool = False
+    run: Performance, recorded: Performance | None, speed: float, *, has_paused: bool = False, has_queued: bool = False
 ) -> tuple[Pace, str]:
-    """The answer, and the sentences that support it. `has_paused`: the generator has put off receives."""
+    """The answer, and the sentences that support it. `has_paused`: the generator has put off receives;
+    `has_queued`: it has made sends wait for others of their FIFO group."""
     if run.planned_s is None or run.late_p99_ms is None:
         return Pace.NONE, "Each call was made as soon as possible."
     off = f" ({run.sending_s / run.planned_s - 1:+.1%})" if run.planned_s else ""
@@ -77,14 +89,13 @@ def judge_pace(
         f"Sending took {run.sending_s:,.1f} s for a schedule of {run.planned_s:,.1f} s{off}, and 99 % of the sends "
         f"were acknowledged within {run.late_p99_ms:,.0f} ms of when they were due."
     )
-    if (lag_ms := run.lag_p99_ms or 0) > max(LAG_MS, run.late_p99_ms / 2):
-        return (
-            Pace.GENERATOR,
-            f"{facts} The generator itself was up to {lag_ms:,.0f} ms late: give --master more cores.",
-        )
+    slowest_ms = max(run.slowest_p99_ms or 0, run.receive_p99_ms or 0)
+    if (lag_ms := run.lag_p99_ms or 0) > (slowest_ms if slowest_ms > LATE_MS else LAG_MS):
+        advice = "it sends to a FIFO group one by one, so lower --speed" if has_queued else "give --master more cores"
+        return Pace.GENERATOR, f"{facts} The generator itself was up to {lag_ms:,.0f} ms late: {advice}."
     if (run.errors or 0) > ERROR_SHARE * sum(one.calls for one in run.actions.values()):
         return Pace.SERVER, f"{facts} {run.errors:,} calls failed."
-    if (slowest_ms := run.slowest_p99_ms or 0) > LATE_MS >= run.late_p99_ms:
+    if slowest_ms > LATE_MS:
         return Pace.SERVER, f"{facts} The slowest action took {slowest_ms:,.0f} ms (p99)."
     if recorded and recorded.wait_p99_ms is not None and run.wait_p99_ms is None:
         return Pace.SERVER, f"{facts} Nothing was received."
@@ -92,10 +103,10 @@ def judge_pace(
         then_ms = recorded.wait_p99_ms / speed
         if run.wait_p99_ms > 1.5 * then_ms + LATE_MS:
             waits = f"{run.wait_p99_ms:,.0f} ms for their first receive (p99), and {then_ms:,.0f} ms as recorded"
-            if has_paused and run.late_p99_ms <= LATE_MS:
+            if has_paused:
                 return Pace.GENERATOR, f"{facts} Its tasks could hold no more messages: give --master more cores."
             return Pace.SERVER, f"{facts} Messages waited {waits}."
-    return Pace.SERVER if run.late_p99_ms > LATE_MS else Pace.KEPT, facts
+    return Pace.KEPT, facts
 
 
 def select_flow(messages: DataFrame) -> dict[str, DataFrame]:
@@ -124,18 +135,19 @@ def measure_buckets(rows: Sequence[Mapping[str, Any]]) -> dict[str, Latency]:
 
 
 def measure_run(seen: DataFrame, unconsumed: Sequence[str] = ()) -> Performance:
-    """From a run's observations. Latency counts from when a call was due. `unconsumed`: the queues that were drained
-    only at the end."""
+    """From a run's observations. Latency counts from when a call was due, without the generator's lag.
+    `unconsumed`: the queues that were drained only at the end."""
     seen = seen.withColumn("from_us", F.expr("if(due_us > 0, due_us, began_us)"))
-    took, is_sent = "(ended_us - from_us) / 1000", "event IN ('send', 'publish') AND outcome = 'ok'"
+    took, is_sent = "(ended_us - from_us - lag_us) / 1000", "event IN ('send', 'publish') AND outcome = 'ok'"
     is_delivery, is_failed = "event = 'receive' AND outcome = 'ok'", "outcome IN ('failed', 'unknown')"
     messages = aggregate(
         seen.where(f"{is_sent} AND queue != '' OR {is_delivery}"),
         ["queue", "sender", "index"],
-        f"min(if({is_sent}, from_us DIV 1000 + hidden_ms, NULL)) AS ready_ms",
-        f"min(if({is_delivery}, ended_us DIV 1000, NULL)) AS received_ms",
+        f"min(if({is_sent}, (from_us + lag_us) DIV 1000 + hidden_ms, NULL)) AS ready_ms",
+        f"if(max(is_unread) AND max(is_drain), NULL, min(if({is_delivery}, ended_us DIV 1000, NULL))) AS received_ms",
         f"count_if({is_delivery}) AS deliveries",
     ).where("ready_ms IS NOT NULL")
+    is_receive = "event = 'receive' AND position = 0"
     paced = f"{is_sent} AND due_us > 0"
     entries = aggregate(
         seen.where(is_sent),
@@ -152,19 +164,25 @@ def measure_run(seen: DataFrame, unconsumed: Sequence[str] = ()) -> Performance:
         calls=seen.selectExpr(
             f"coalesce(max(if({is_sent}, ended_us, NULL)) - min(if({is_sent}, from_us, NULL)), 0) / 1e6 AS sending_s",
             f"(max(if({paced}, due_us, NULL)) - min(if({paced}, due_us, NULL))) / 1e6 AS planned_s",
-            f"percentile_approx(if({paced}, {took}, NULL), 0.99) AS late_p99_ms",
-            f"percentile_approx(if({paced}, lag_us / 1000, NULL), 0.99) AS lag_p99_ms",
+            f"percentile_approx(if({paced}, (ended_us - due_us) / 1000, NULL), 0.99) AS late_p99_ms",
+            f"percentile_approx(if({is_receive}, greatest({took} - wait_ms, 0), NULL), 0.99) AS receive_p99_ms",
             f"count_if(outcome = '{DEAD_LETTERED}') AS dead_letters",
         ),
         errors=seen.where(is_failed).selectExpr("count(DISTINCT client, began_us) AS errors"),
         actions=aggregate(
             seen.where("position = 0 AND action != '' AND outcome NOT IN ('quit', 'dropped')"),
             ["action"],
-            *("count(*) AS calls", *_list_percentiles(took)),
+            *("count(*) AS calls", *_list_percentiles(took), "percentile_approx(lag_us / 1000, 0.99) AS lag_ms"),
+            *("count_if(is_drain) AS draining", f"count_if({is_failed} AND NOT is_drain) AS failed"),
         ),
     )
-    actions = {row["action"]: Latency(row["calls"], row["p50_ms"], row["p99_ms"]) for row in rows.pop("actions")}
-    return Performance(actions=actions, **{name: value for (row,) in rows.values() for name, value in row.items()})
+    actions = rows.pop("actions")
+    return Performance(
+        actions={row["action"]: Latency(row["calls"], row["p50_ms"], row["p99_ms"]) for row in actions},
+        counts={row["action"]: CallCount(row["calls"], row["draining"], row["failed"]) for row in actions},
+        lag_p99_ms=max((row["lag_ms"] for row in actions), default=None),
+        **{name: value for (row,) in rows.values() for name, value in row.items()},
+    )
 
 
 def _list_percentiles(value: str, prefix: str = "") -> list[str]:

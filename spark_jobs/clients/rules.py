@@ -48,8 +48,8 @@ OF_MESSAGES = [
     ),
     Rule(Kind.SENT_AGAIN, "copy > 0", "sent_ms"),
     Rule(Kind.UNEXPECTED, "tries IS NULL AND deliveries > 0", "first_received_ms"),
-    Rule(Kind.NOT_RECEIVED, f"{IS_WAITING} AND visible_ms <= asked_ms", "sent_ms"),
-    Rule(Kind.NOT_DUE, f"{IS_WAITING} AND visible_ms > asked_ms", "sent_ms"),
+    Rule(Kind.NOT_RECEIVED, f"{IS_WAITING} AND visible_ms <= asked_ms AND NOT may_expire", "sent_ms"),
+    Rule(Kind.NOT_DUE, f"{IS_WAITING} AND (visible_ms > asked_ms OR may_expire)", "sent_ms"),
 ]
 RESURRECTED = Rule(
     Kind.RESURRECTED,

@@ -66,6 +66,8 @@ def summarize_sends(calls: DataFrame) -> DataFrame:
         "max(md5) AS sent_md5",
         "max(group) AS tenant",
         "max(hidden_ms) AS delay_ms",
+        "min(began_us DIV 1000 + nullif(retention_ms, 0)) AS expires_ms",
+        "max(is_unread) AS is_unread",
     )
     is_copy = "count(*) OVER (PARTITION BY sender, index) > 1"
     return sends.selectExpr("*", f"concat(sender, '#', index, IF({is_copy}, concat(' in ', queue), '')) AS name")
@@ -107,7 +109,7 @@ def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
         "max(event = 'delete' AND outcome != 'failed') AS is_deleted",
     )
     return seen.join(sends, [*_LABELS, "sender", "index"], "full_outer").selectExpr(
-        *(*_LABELS, "sender", "index", "tries", "sent_us", "acknowledged_us", "first"),
+        *(*_LABELS, "sender", "index", "tries", "sent_us", "acknowledged_us", "first", "expires_ms", "is_unread"),
         *("received_md5_min", "received_md5_max", "sent_md5 AS md5", "CAST(NULL AS long) AS moved_ms"),
         "coalesce(address, name) AS address",
         "coalesce(tenant, '') AS tenant",
@@ -129,6 +131,15 @@ def mark_dead_letters(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
     is_moved = "fate = '' AND dead_letters >= count_if(fate = '') OVER (PARTITION BY sender, index)"
     marked = lifecycles.join(dead, ["sender", "index"], "left")
     return marked.withColumn("fate", F.expr(f"IF({is_moved}, 'moved', fate)")).drop("dead_letters")
+
+
+def mark_expired(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
+    """Ends the messages whose retention ran out during the run, if they were received, or the recording left them
+    unread too. Of any other such message, `may_expire` says that clients can't tell whether it was lost."""
+    ends = aggregate(calls, ["uid"], "max(ended_us) DIV 1000 AS end_ms")
+    marked = lifecycles.join(ends, "uid").selectExpr("*", "(expires_ms <= end_ms) IS TRUE AS may_expire").drop("end_ms")
+    is_expired = "fate = '' AND may_expire AND (is_unread OR deliveries > 0)"
+    return marked.withColumn("fate", F.expr(f"IF({is_expired}, 'expired', fate)"))
 
 
 def build_transitions(steps: DataFrame) -> DataFrame:
@@ -203,7 +214,7 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
         "address", f"'{EventName.DELETED}' AS event", "began_us AS time_ms"
     )
     moved = aggregate(  # At some time after its last delivery.
-        transitions.join(lifecycles.where("fate = 'moved'"), "address", "left_semi"),
+        transitions.join(lifecycles.where("fate IN ('moved', 'expired')"), "address", "left_semi"),
         ["address"],
         *(f"max('{EventName.DELETED}') AS event", "max(ended_us) + 1 AS time_ms"),
     )

@@ -59,7 +59,7 @@ def _cause(text: str) -> str:
 
 
 def _is_raised(line: str) -> bool:
-    """Such as `ValueError: …` or `spark_jobs.replay.lossy_client.CallFailed: …`, as Python writes it."""
+    """Such as `ValueError: …` or `cqs.client.errors.CallFailed: …`, as Python writes it."""
     name, colon, _ = line.partition(": ")
     return (
         bool(colon)

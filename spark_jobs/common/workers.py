@@ -18,7 +18,7 @@ from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.session import is_local, is_submitted
 
-NEEDED, NEEDED_BY_REPLAY = ("msgspec", "numpy", "pandas", "pyarrow"), ("httptools",)
+NEEDED, NEEDED_BY_REPLAY = ("msgspec", "numpy", "pandas", "pyarrow"), ("httptools", "uvloop")
 _TASKS_PER_CORE = 2
 
 

@@ -22,7 +22,7 @@ def to_arrow(fields: type | dict[str, Any]) -> pa.Schema:
         inner = next(iter(get_args(kind)), kind)
         if get_origin(kind) is list:
             return pa.list_(pa.struct(to_arrow(inner)))
-        return {int: pa.int64(), bool: pa.bool_()}.get(inner, pa.string())
+        return {int: pa.int64(), float: pa.float64(), bool: pa.bool_()}.get(inner, pa.string())
 
     hints = fields if isinstance(fields, dict) else get_type_hints(fields)
     return pa.schema({name: convert(kind) for name, kind in hints.items()})

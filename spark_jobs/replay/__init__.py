@@ -1,19 +1,9 @@
-"""Generates load with Spark tasks, from a workload or a recorded journal. The names below are those of version
-0.1.0."""
+"""Generates load with Spark tasks, from a workload or a recorded journal.
 
-from spark_jobs.replay.driver import (
-    Tell,
-    is_sending,
-    plan_clients,
-    replay,
-    report_progress,
-    run_in_tasks,
-    write_observations,
-)
+workload ─► generated ─┬─► plan, calls ─► driver ─► tasks, each with one event loop ─► observations (Parquet)
+journal ──► recording ─┘
+"""
 
-__all__ = ["Tell", "is_sending", "keep", "parts_of", "played", "replay", "reported"]
+from spark_jobs.replay.driver import replay
 
-keep = write_observations
-parts_of = plan_clients
-played = run_in_tasks
-reported = report_progress
+__all__ = ["replay"]

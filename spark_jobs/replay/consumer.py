@@ -1,193 +1,211 @@
-"""Receives from one queue of a recorded replay, and does with each message what its script says.
-
-It takes messages as fast as they come, and begins another receive beside each one that returned some. So a backlog is
-the server's, and not that of too few consumers.
-"""
+"""Receives from one queue: at the recorded times, with a workload's receivers, or as fast as messages come."""
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
-import threading
-import time
-from collections import Counter, defaultdict
-from contextlib import suppress
-from functools import partial
+from collections import Counter
+from contextlib import nullcontext, suppress
 from itertools import count
-from typing import NamedTuple
 
+from cqs.client import CallFailed
 from spark_jobs.clients.tables import DEAD_LETTERED
-from spark_jobs.replay.caller import Caller, Fields, Item, Retries
-from spark_jobs.replay.load_clients import DELETES_MAX
-from spark_jobs.replay.lossy_client import CallRejected, Content, OutcomeUnknown, get_list, parse_body, to_text
+from spark_jobs.replay.bodies import Content, compute_md5, parse_body
+from spark_jobs.replay.caller import Caller, Fields, Retries
 from spark_jobs.replay.notes import Note
-from spark_jobs.replay.observations import compute_md5, now_us
-from spark_jobs.replay.plan import QueuePlan, scale_lease_s
-from spark_jobs.replay.scheduler import Scheduler
-from spark_jobs.replay.script import AT_ONCE, DEAD_LETTER, DELETE, HIDE, Step, decode_script
+from spark_jobs.replay.observations import now_us
+from spark_jobs.replay.plan import RECEIVE, ConsumerCall, QueuePlan, Receivers, scale_lease_s
+from spark_jobs.replay.protocol import get_list, get_outcome, to_text
+from spark_jobs.replay.scheduler import Due
+from spark_jobs.replay.script import AT_ONCE, HIDE, decode_script
+from spark_jobs.replay.steps import Held, Steps
 
-RECEIVES_MAX = 32
-HELD_MAX = 20_000
+POLLERS_MAX, SCHEDULED_MAX = 32, 2_000
+"""The most receives that a task has unanswered for a queue: without a schedule, and on one."""
+HELD_MAX = 100_000
 """While so many steps of a task are pending, it receives nothing."""
+DELETES_MAX = 5
+"""A message that comes again after so many deletes does not keep the run going: it may come for ever."""
 WAIT_S = 1
 _COUNT = "ApproximateReceiveCount"
 _REMEMBERED_MAX = 10_000
-
-
-class _Held(NamedTuple):
-    """A delivery, the fields that name it in observations, and the steps that are left."""
-
-    receipt: str
-    named: Fields
-    steps: list[Step]
+_TIMER_MS = 2
+"""How early a timer of the loop may fire."""
 
 
 class Consumer:
-    """`empty_s`: when the latest receive began that found nothing; `found_s`: when the latest one ended that found
-    something. Both are by the monotonic clock."""
+    """Makes a task's receives from one queue. `empty_s` is when the latest one began that found nothing, and `found_s`
+    when the latest one ended that found something."""
 
-    def __init__(self, name: str, queue: QueuePlan, caller: Caller, receives: Scheduler, steps: Scheduler) -> None:
-        self.queue, self._name, self._caller, self._receives, self._steps = queue, name, caller, receives, steps
-        plan = caller.replay.plan
-        self._lease_s = scale_lease_s(queue.lease_ms, caller.replay.speed)
-        self._sources = {one.number for one in plan.queues.values() if one.dead_letter_queue == queue.definition.queue}
-        self._actions = plan.actions
-        self._lock, self._numbers = threading.Lock(), count()
-        self._deliveries: Counter[str] = Counter()
-        self.running = 0
+    def __init__(self, name: str, queue: QueuePlan, caller: Caller) -> None:
+        self.queue, self._name, self._caller, self._scheduler = queue, name, caller, caller.scheduler
+        self._steps, self._speed = Steps(queue, caller), caller.replay.speed
+        self._lease_s = scale_lease_s(queue.lease_ms, self._speed)
+        self._turn = asyncio.Lock() if queue.has_one_receiver else nullcontext()
+        self._numbers, self._deliveries = count(), Counter[str]()
+        self.scheduled = self.pollers = 0
         self.empty_s = self.found_s = 0.0
+        self.is_polling = self.is_draining = self._is_last_drain = False
+        self.may_drop_empty = True
+        """Otherwise a receive that follows an empty one is not dropped: each would prolong the run by a timeout."""
 
-    def start(self) -> None:
-        """Adds a receive, which goes on until its scheduler is closed or it is no longer needed."""
-        with self._lock:
-            if self.running < (1 if self.queue.has_one_receiver else RECEIVES_MAX):
-                self.running += 1
-                self.found_s = time.monotonic()
-                self._receives.start(self._poll)
-
-    def _poll(self) -> None:
-        began_s = time.monotonic()
-        if self._steps.pending >= HELD_MAX:
+    def offer(self, call: ConsumerCall, due: Due) -> None:
+        """Makes a recorded call."""
+        if call.action != RECEIVE:
+            self._steps.add_token(call, due.time_s + due.blocked_s)
+        elif self._scheduler.pending >= HELD_MAX:
             self._caller.note(Note.PAUSE)
-            self._receives.start_at(began_s + 0.1, self._poll)
-        elif self._receive():
-            self.found_s = time.monotonic()
-            self._receives.start(self._poll)
-            self.start()
+        elif self.scheduled >= (1 if self.queue.has_one_receiver and call.is_empty else SCHEDULED_MAX):
+            self._caller.note(Note.MANY_RECEIVES)
         else:
-            with self._lock:
-                self.empty_s = max(self.empty_s, began_s)
-                if self.running > 1:
-                    self.running -= 1
-                else:  # A server may answer at once, instead of waiting.
-                    self._receives.start_at(began_s + 0.05, self._poll)
+            self.scheduled += 1
+            self._scheduler.start(self._repeat(call, due))
 
-    def _receive(self) -> bool:
-        """Whether it got anything but messages that no delete removes."""
-        queue, action = self.queue, "ReceiveMessage"
-        request = {"QueueUrl": queue.url, "MaxNumberOfMessages": queue.receive_max, "WaitTimeSeconds": WAIT_S}
-        request |= {"AttributeNames": ["All" if self._sources else _COUNT]}
-        call: Fields = {"client": f"{self._name}-{next(self._numbers)}", "queue": queue.name, "event": "receive"}
-        retries = Retries(self._caller, action, request)
+    def drain(self, *, is_last: bool) -> None:
+        """Receives what the recorded consumers have left, until the queue is empty. If the last drain finds something,
+        it goes on until the run ends."""
+        self.is_draining, self._is_last_drain, self._steps.linger_s = True, is_last, 0.0
+        self._add_poller()
+
+    def start_polling(self, receivers: int) -> None:
+        """Receives until the run ends. `receivers`: this task's share of a workload's."""
+        self.is_polling, self.found_s = True, self._scheduler.now_s()
+        if self.queue.receivers is not None:
+            self.pollers += receivers
+            for _ in range(receivers):
+                self._scheduler.start(self._work(self.queue.receivers))
+        else:
+            self._add_poller()
+
+    async def _repeat(self, call: ConsumerCall, due: Due) -> None:
+        """A failed receive is not tried again, since the next is on the schedule. One that got a FIFO group's next
+        message waits for it: that is free only once the last one's delete is done, which no schedule can foresee."""
+        wait_s = min(20, math.ceil(call.wait_ms / 1_000 / self._speed))
+        if self.queue.is_fifo and not call.is_empty:
+            wait_s = max(wait_s, WAIT_S)
+        with suppress(CallFailed):
+            async with self._turn:
+                is_behind = self.queue.has_one_receiver and self.scheduled > 1 and self.empty_s > self.found_s
+                self._steps.schedule(await self._receive(call.size, 0 if is_behind else wait_s, due))
+        self.scheduled -= 1
+
+    def _add_poller(self) -> None:
+        if self.pollers < (1 if self.queue.has_one_receiver else POLLERS_MAX):
+            self.pollers += 1
+            self._scheduler.start(self._poll())
+
+    async def _poll(self) -> None:
+        """Each full response adds a poller, so that a backlog is the server's, and not that of too few consumers."""
         while True:
-            began_us = now_us()
-            try:
-                messages = get_list(self._caller.client.call(action, request), "Messages")
-                break
-            except (CallRejected, OutcomeUnknown) as error:
-                hidden_s = self._lease_s if isinstance(error, OutcomeUnknown) else 0
-                self._caller.observe(
-                    action, began_us, [call | {"outcome": error.outcome, "hidden_ms": hidden_s * 1000}]
-                )
-                self._caller.expect(hidden_s)
-                retries.wait(error)
-        received_s, read = time.monotonic(), [self._read(message, call) for message in messages]
-        self._caller.observe(action, began_us, [seen for seen, _ in read] or [call | {"outcome": "empty"}])
-        held = [one for _, one in read if one is not None]
-        if any(not one.steps for one in held):
-            self._caller.expect(self._lease_s)
-        self._schedule(held, received_s)
-        return bool(held)
+            began_s = self._scheduler.now_s()
+            if self._scheduler.pending >= HELD_MAX:
+                self._caller.note(Note.PAUSE)
+                await asyncio.sleep(0.1)
+            elif held := await self._receive_patiently(WAIT_S, Due(began_s)):
+                self._steps.schedule(held)
+                self.is_polling |= self._is_last_drain
+                if len(held) >= self.queue.receive_max:
+                    self._add_poller()
+            elif self.pollers > 1 or not self.is_polling:
+                self.pollers -= 1
+                return
+            else:  # A server may answer at once, instead of waiting.
+                await asyncio.sleep(began_s + 0.05 - self._scheduler.now_s())
 
-    def _read(self, message: Fields, call: Fields) -> tuple[Fields, _Held | None]:
-        """Its observation has the earliest time at which its steps may free it."""
+    async def _work(self, receivers: Receivers) -> None:
+        """Runs one of a workload's receivers."""
+        due = await self._pause(0)
+        while True:
+            held = await self._receive_patiently(receivers.wait_s, due)
+            self._scheduler.pending += len(held)
+            if held and receivers.has_workers and self._scheduler.pending < HELD_MAX:
+                self._scheduler.start(self._process(held, receivers))
+            else:
+                await self._process(held, receivers)
+            due = await self._pause(0 if held else receivers.pause_ms)
+
+    async def _process(self, held: list[Held], receivers: Receivers) -> None:
+        for place, one in enumerate(held):
+            due = await self._pause(receivers.work_ms)
+            if self._caller.rng.random() < receivers.quit_probability:
+                self._caller.observe("DeleteMessage", now_us(), [one.named | {"outcome": "quit"}])
+                self._caller.expect(self._lease_s)
+                self._scheduler.pending -= len(held) - place
+                return
+            await self._steps.take("DeleteMessage", [one], due)
+
+    async def _pause(self, span_ms: int) -> Due:
+        due = Due(self._scheduler.now_s() + span_ms / 1_000)
+        if span_ms:
+            await asyncio.sleep(span_ms / 1_000)
+        return due
+
+    async def _receive_patiently(self, wait_s: int, due: Due | None) -> list[Held]:
+        retries = Retries(self._caller, RECEIVE, self.queue)
+        while True:
+            try:
+                async with self._turn:
+                    return await self._receive(self.queue.receive_max, wait_s, due)
+            except CallFailed as error:
+                await retries.wait(error)
+                due = None
+
+    async def _receive(self, size: int, wait_s: int, due: Due | None) -> list[Held]:
+        """Makes one receive, and returns its messages, except those that no delete removes. Raises CallFailed."""
+        queue, caller = self.queue, self._caller
+        request: Fields = {"QueueUrl": queue.url, "MaxNumberOfMessages": size, "WaitTimeSeconds": wait_s}
+        if queue.receivers is None:
+            request["AttributeNames"] = ["All" if queue.sources else _COUNT]
+        named = {"client": f"{self._name}-{next(self._numbers)}", "queue": queue.label, "is_drain": self.is_draining}
+        call = {**named, "event": "receive", "wait_ms": wait_s * 1_000, **self._scheduler.measure(due)}
+        began_s, began_us = self._scheduler.now_s(), now_us()
+        try:
+            may_drop = self.may_drop_empty or self.found_s > self.empty_s
+            messages = get_list(await caller.request(RECEIVE, request, may_drop=may_drop), "Messages")
+        except CallFailed as error:
+            hidden_s = 0 if (outcome := get_outcome(error)) == "failed" else self._lease_s
+            caller.observe(RECEIVE, began_us, [call | {"outcome": outcome, "hidden_ms": hidden_s * 1_000}])
+            caller.expect(hidden_s + wait_s)
+            raise
+        ended_us, read = now_us(), [self._read(message, named, call) for message in messages]
+        caller.observe(RECEIVE, began_us, [seen for seen, _ in read] or [call | {"outcome": "empty"}], ended_us)
+        if held := [one for _, one in read if one is not None]:
+            self.found_s = self._scheduler.now_s()
+        else:
+            self.empty_s = max(self.empty_s, began_s)
+        return held
+
+    def _read(self, message: Fields, named: Fields, call: Fields) -> tuple[Fields, Held | None]:
+        """Returns the fields of a delivery's observation, with the earliest time at which its steps may free it."""
+        queue = self.queue
         body, message_id = _unwrap(to_text(message.get("Body"))), to_text(message.get("MessageId"))
         content = parse_body(body) or Content("", "", -1, False)
         script = decode_script(body) if content.is_intact else {}
         attributes = given if isinstance(given := message.get("Attributes"), dict) else {}
-        has_moved = "DeadLetterQueueSourceArn" in attributes or self.queue.number not in script
-        is_dead, told = has_moved and not self._sources.isdisjoint(script), str(attributes.get(_COUNT, ""))
-        attempts = [] if is_dead or self.queue.is_single_delivery else script.get(self.queue.number, [])
-        with self._lock:
-            if len(self._deliveries) > _REMEMBERED_MAX:
-                self._deliveries.clear()
-            self._deliveries[message_id] += 1
-            seen_here = self._deliveries[message_id]
-        attempt = max(seen_here, int(told) if told.isdecimal() else 0)
-        steps = [self._adapt(step) for step in attempts[attempt - 1]] if attempt <= len(attempts) else AT_ONCE
-        ends_ms = [step.after_ms + step.hidden_ms for step in steps if step.kind == HIDE]
-        named = call | {"sender": content.sender, "index": content.index, "message_id": message_id}
-        seen = named | {"outcome": DEAD_LETTERED if is_dead else "ok", "receive_count": attempt}
-        seen |= {"md5": compute_md5(body), "is_intact": content.is_intact}
-        seen |= {"hidden_ms": 0 if self.queue.has_one_receiver else min([self._lease_s * 1_000, *ends_ms])}
-        held = _Held(str(message.get("ReceiptHandle", "")), named | {"event": "drain" if is_dead else "delete"}, steps)
-        return seen, held if seen_here <= len(attempts) + DELETES_MAX else None
-
-    @property
-    def _uses_leases(self) -> bool:
-        return self.queue.is_pool and "ChangeLeases" in self._actions
-
-    def _adapt(self, step: Step) -> Step:
-        """To what the target can do."""
-        if step.kind == DEAD_LETTER and not self.queue.is_pool:
-            return step._replace(kind=DELETE)
-        if step.kind == HIDE and not self._uses_leases and step.hidden_ms:
-            return step._replace(hidden_ms=math.ceil(step.hidden_ms / 1_000) * 1_000)
-        return step
-
-    def _schedule(self, held: list[_Held], received_s: float) -> None:
-        """Steps of one receive that are due together share a call, if the recorded clients made such calls."""
-        calls: dict[tuple[int, str, str], list[_Held]] = defaultdict(list)
-        for one in held:
-            if one.steps:
-                action = self._choose_action(one.steps[0])
-                is_shared = action == "ChangeLeases" or f"{action}Batch" in self._actions
-                calls[one.steps[0].after_ms, action, "" if is_shared else one.receipt].append(one)
-        for (after_ms, action, _), some in calls.items():
-            is_batch = f"{action}Batch" in self._actions and (len(some) > 1 or action not in self._actions)
-            job = partial(self._take_step, action + "Batch" * is_batch, some, received_s)
-            self._steps.start_at(received_s + after_ms / 1_000, job)
-
-    def _choose_action(self, step: Step) -> str:
-        if step.kind == DEAD_LETTER or self._uses_leases:
-            return "ChangeLeases"
-        return "ChangeMessageVisibility" if step.kind == HIDE else "DeleteMessage"
-
-    def _take_step(self, action: str, held: list[_Held], received_s: float) -> None:
-        late_s = time.monotonic() - received_s - held[0].steps[0].after_ms / 1_000
-        items, due = [_build_item(action, one) for one in held], {"due_us": now_us() - int(late_s * 1e6)}
-        if not self._caller.call(action, {"QueueUrl": self.queue.url}, items, due, must_succeed=False):
+        has_moved = "DeadLetterQueueSourceArn" in attributes or queue.number not in script
+        is_dead, told = has_moved and not queue.sources.isdisjoint(script), str(attributes.get(_COUNT, ""))
+        attempts = [] if is_dead or queue.is_single_delivery else script.get(queue.number, [])
+        if len(self._deliveries) > _REMEMBERED_MAX:
+            self._deliveries.clear()
+        key = message_id or f"{content.sender} {content.index}"
+        seen_here = self._deliveries[key] = self._deliveries.get(key, 0) + 1
+        attempt = max(seen_here, int(told[:9]) if told.isdecimal() else 0)
+        steps = list(map(self._steps.adapt, attempts[attempt - 1])) if attempt <= len(attempts) else AT_ONCE
+        if not steps:
             self._caller.expect(self._lease_s)
-        self._caller.expect(max(one.steps[0].hidden_ms if len(one.steps) == 1 else 0 for one in held) / 1_000)
-        self._schedule([one._replace(steps=one.steps[1:]) for one in held], received_s)
-
-
-def _build_item(action: str, held: _Held) -> Item:
-    step = held.steps[0]
-    members: Fields = {"ReceiptHandle": held.receipt}
-    if step.kind != HIDE:
-        if action == "ChangeLeases":
-            members["Change"] = "complete" if step.kind == DELETE else "dead-letter"
-    elif action == "ChangeLeases":
-        members |= {"Change": "extend" if held.steps[1:] else "requeue", "Milliseconds": step.hidden_ms}
-    else:
-        members["VisibilityTimeout"] = step.hidden_ms // 1_000
-    changed = {} if step.kind == DELETE else {"event": "change", "hidden_ms": step.hidden_ms}
-    return Item(members, [held.named | changed])
+        ends_ms = [max(0, step.after_ms - _TIMER_MS) + step.hidden_ms for step in steps if step.kind == HIDE]
+        named = {**named, "sender": content.sender, "index": content.index, "message_id": message_id}
+        seen = {**named, **call, "outcome": DEAD_LETTERED if is_dead else "ok", "receive_count": attempt}
+        seen["md5"], seen["is_intact"] = compute_md5(body), content.is_intact
+        seen["hidden_ms"] = 0 if queue.has_one_receiver else min([self._lease_s * 1_000, *ends_ms])
+        named["event"] = "drain" if is_dead else "delete"
+        held = Held(to_text(message.get("ReceiptHandle")), named, steps, self._scheduler.now_s())
+        return seen, held if seen_here <= len(attempts) + DELETES_MAX else None
 
 
 def _unwrap(body: str) -> str:
-    """Without SNS's envelope."""
+    """Removes SNS's envelope."""
     if body.startswith("{"):
         with suppress(ValueError, LookupError):
             return str(json.loads(body)["Message"])

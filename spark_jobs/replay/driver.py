@@ -1,38 +1,47 @@
-"""Runs a workload against one endpoint, or several of one cluster, with Spark tasks.
+"""Plays a plan with Spark tasks, and writes their observations, also if they give up on the server.
 
-    driver: create queues ─► one spec per client ─► tasks, each a few clients in threads ─► observations (Parquet)
-
-The tasks of one phase must run at the same time, so there are never more of them than the session has cores. A task
-that Spark runs again fails before its first call (`spark_jobs.replay.progress`).
+The tasks must run at the same time, so there are never more of them than the session has cores. The schedule begins
+when all of them run. A task that Spark runs again fails before its first call (`spark_jobs.replay.progress`).
 """
 
 from __future__ import annotations
 
-import random
-import time
+import asyncio
+import queue
+import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import fields, replace
-from typing import TYPE_CHECKING
+from contextlib import closing
+from dataclasses import replace
+from itertools import chain, islice
 
-from pyspark import TaskContext
+import msgspec
+import pyarrow as pa
+from pyspark import StorageLevel, TaskContext
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F
 
+from cqs.client import CallFailed
 from spark_jobs.common.arguments import escape_glob
+from spark_jobs.common.errors import EndpointFailed
 from spark_jobs.common.session import driver_address
-from spark_jobs.replay.connection import read_access
-from spark_jobs.replay.load_clients import ClientSpec, run_clients
-from spark_jobs.replay.lossy_client import LossyClient
-from spark_jobs.replay.observations import OBSERVATION, Observation
-from spark_jobs.replay.progress import Reporter, await_start, claim_task, fetch_totals, show_progress
-from spark_jobs.replay.resources import NO_TOPICS, create_topic, has_pool, subscribe, try_call
+from spark_jobs.replay.client import Client
+from spark_jobs.replay.connections import Connections
+from spark_jobs.replay.generated import generate_calls, plan_workload
+from spark_jobs.replay.observations import OBSERVATION, Observation, to_batch
+from spark_jobs.replay.plan import CONSUMER_ACTIONS, Call, ConsumerCall, Replay
+from spark_jobs.replay.progress import Address, Coordinator, Status, await_start, claim_task, report_status
+from spark_jobs.replay.protocol import get_reason, read_access
+from spark_jobs.replay.resources import create_resources, may_change_visibility
+from spark_jobs.replay.task import Task
 from spark_jobs.workload import Workload
 
-if TYPE_CHECKING:
-    import pyarrow as pa
-
 Tell = Callable[[str], None]
-_COLUMNS = [field.name for field in fields(Observation)]
+Calls = Sequence[Iterator[Call | ConsumerCall]]
+ReadCalls = Callable[[int, Iterable[pa.RecordBatch]], Calls]
+"""Returns the streams of calls of a task, given its number and its rows."""
+_BATCHES_MAX = 100
+"""While so many batches of observations wait for Spark, the task stands still, which shows as its lag."""
 
 
 def replay(
@@ -47,125 +56,112 @@ def replay(
     label: str = "",
     notes: list[str] | None = None,
 ) -> DataFrame:
-    """Plays it once and returns the observations, which are appended to `output`. The queues are named after the run
-    and the `label`, which tells several workloads of a run apart. What the server can't do is added to `notes`."""
-    parts = plan_clients(workload, endpoints, run, seed, label, notes)
-    senders = [part for part in parts if part.is_sender]
-    receivers = [part for part in parts if not part.is_sender]
-    phases = [senders, receivers] if workload.is_two_phase else [parts]
-    with show_progress(tell, *driver_address(spark)) as address:
-        for phase in phases:
-            if phase:
-                tasks = spark.sparkContext.defaultParallelism
-                sends = 0 if workload.is_two_phase else workload.total
-                write_observations(run_in_tasks(spark, phase, workload, address, tasks, sends), output, "all")
+    """Plays a workload once and returns the observations, which are appended to `output`. The `label` tells several
+    workloads of a run apart. What the server can't do is added to `notes`. Raises EndpointFailed."""
+    plan = plan_workload(workload, run, label)
+    plan.notes = [] if notes is None else notes
+    clients = max(workload.queues * workload.senders, len(plan.queues) * workload.receivers, 1)
+    tasks = min(clients, spark.sparkContext.defaultParallelism)
+
+    def read(task: int, _: object) -> Calls:
+        return generate_calls(workload, plan, label, seed, task, tasks)
+
+    played = prepare(Replay(run, plan, endpoints, read_access(), has_prompt_consumers=True, seed=seed))
+    _play(spark.range(tasks, numPartitions=tasks), range(tasks), read, played, output, tell)
     return read_observations(spark, output, run)
 
 
+def replay_recorded(calls: DataFrame, played: Replay, output: str, tell: Tell) -> None:
+    """Plays a recording's calls once, and appends the observations to `output`. Raises EndpointFailed."""
+
+    def read(_: int, batches: Iterable[pa.RecordBatch]) -> Calls:
+        decode = msgspec.json.Decoder(Call | ConsumerCall).decode
+        calls = (decode(text.as_py()) for batch in batches for text in batch["call"])
+        return [chain(list(islice(calls, 1)), calls)]  # The first rows are fetched before the clock starts.
+
+    ordered = sort_calls(calls, calls.sparkSession.sparkContext.defaultParallelism)
+    partitions = sorted(row[0] for row in ordered.select(F.spark_partition_id()).distinct().collect())
+    _play(ordered, partitions, read, prepare(played), output, tell)
+    ordered.unpersist()
+
+
 def read_observations(spark: SparkSession, output: str, run: str) -> DataFrame:
-    """Those of one run. Earlier runs in `output` may be of a version with fewer columns."""
+    """Reads those of one run. Earlier runs in `output` may be of a version with fewer columns."""
     return spark.read.schema(OBSERVATION).parquet(escape_glob(output)).where(f"run = '{run}'")
 
 
-def write_observations(observations: DataFrame, output: str, role: str) -> None:
-    """Plays, and appends the observations to `output`. Concurrent jobs need different roles."""
-    observations.write.mode("append").partitionBy("run").parquet(f"{output}/role={role}")
+def sort_calls(calls: DataFrame, tasks: int) -> DataFrame:
+    """Spreads the calls over the tasks, those with one key to the same. The result is persisted, so that a long journal
+    is sorted before its clock starts."""
+    parts = calls.repartition(tasks, F.expr("if(key = '', xxhash64(place), xxhash64(key))"))
+    return parts.sortWithinPartitions("offset_ms", "place").select("call").persist(StorageLevel.DISK_ONLY)
 
 
-def plan_clients(
-    workload: Workload, endpoints: Sequence[str], run: str, seed: int, label: str = "", notes: list[str] | None = None
-) -> list[ClientSpec]:
-    """Creates the queues, and returns one part per client. The endpoints alternate among the senders of a queue, and
-    among its receivers."""
-    rng = random.Random(seed)
-    client = LossyClient(endpoints[0], "driver", rng, access=read_access())
-    parts: list[ClientSpec] = []
-    lacks = set()
-
-    def create(name: str) -> tuple[str, str]:
-        url = client.create_queue(name, workload.visibility_s)
-        if workload.is_pool and not (
-            try_call(client, "TagQueue", QueueUrl=url, Tags={"cqs:pool": "true"}) and has_pool(client, url)
-        ):
-            lacks.add("The target has no pools, so the tenants share plain queues.")
-        return name, url
-
-    def add(name: str, count: int, queue: tuple[str, str], listeners: Sequence[tuple[str, str]] = ()) -> None:
-        for place in range(count):
-            endpoint, seed = endpoints[(number + place) % len(endpoints)], rng.getrandbits(60)
-            spec = ClientSpec(run, f"{name}-{place}", name[0] == "s", endpoint, *queue, place, seed, client.access)
-            parts.append(replace(spec, listeners=listeners))
-
-    for number in range(workload.queues):
-        own, suffix = f"{label}{number}", ".fifo" if workload.is_fifo or number < workload.fifo_queues else ""
-        names = [f"{own}-{one}" for one in range(workload.listeners)] or [own]
-        queues = [create(f"{run}-{name}{suffix}") for name in names]
-        if workload.listeners:
-            topic = create_topic(client, f"{run}-{own}{suffix}")
-            for _, url in queues if topic else ():
-                subscribe(client, [topic], url, {"RawMessageDelivery": "true"})
-            lacks |= set() if topic else {NO_TOPICS}
-            add(f"s{own}", workload.senders, (queues[0][0], topic), queues)
-        else:
-            add(f"s{own}", workload.senders, queues[0])
-        for name, queue in zip(names, queues, strict=True):
-            add(f"r{name}", workload.receivers, queue)
-    if notes is not None:
-        notes += sorted(lacks)
-    client.close()
-    return parts
+def prepare(played: Replay) -> Replay:
+    """Creates the plan's queues and topics, and returns the replay as the target allows it. Raises EndpointFailed."""
+    with closing(Client(played.endpoints, played.access)) as client:
+        try:
+            create_resources(client, played.plan, played.run, played.speed)
+        except CallFailed as error:
+            raise EndpointFailed(f"{' or '.join(played.endpoints)} failed: {get_reason(error)}") from error
+        url = next(iter(played.plan.queues.values())).url
+        if not played.has_prompt_consumers and not may_change_visibility(client, url):
+            played.plan.add_cause("the key may not change visibility", *CONSUMER_ACTIONS)
+            played.plan.notes.append("The key may not change visibility, so every message is deleted at once.")
+            played = replace(played, has_prompt_consumers=True)
+        return replace(played, access=client.access)
 
 
-def run_in_tasks(
-    spark: SparkSession,
-    parts: Sequence[ClientSpec],
-    workload: Workload,
-    address: tuple[str, int],
-    tasks_max: int,
-    sends: int,
-) -> DataFrame:
-    """The clients' observations, made by at most `tasks_max` tasks; the clients start when the result is read.
-    Receivers do not leave before the driver has heard of `sends` sends, unless nothing comes for a long time."""
-    tasks = max(1, min(tasks_max, len(parts)))
+def _play(rows: DataFrame, partitions: Sequence[int], read: ReadCalls, played: Replay, output: str, tell: Tell) -> None:
+    with closing(Coordinator(len(partitions), tell, *driver_address(rows.sparkSession))) as coordinator:
+        address = coordinator.address
 
-    # The parts hold the keys, so they travel with the function: rows and plans may be shown or spilled.
-    def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        (task,) = [number for batch in batches for number in batch.to_pydict()["id"]]
-        return run_once(parts[task].name, play(task), address)
+        # The replay holds the keys, so it travels with the function: rows and plans may be shown or spilled.
+        def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            context = TaskContext.get()
+            if context is not None and context.partitionId() in partitions:
+                task = partitions.index(context.partitionId())
+                pa.array([""])  # The first conversion imports pandas, which would hold up the first calls.
+                with claim_task(address, task, context.taskAttemptId()):
+                    yield from map(to_batch, run_task(played, task, len(partitions), read(task, batches), address))
 
-    def play(task: int) -> Iterator[list[Observation]]:
-        time.sleep(max(0.0, await_start(address, parts[0].name, task, tasks) - time.monotonic()))
-        yield from run_clients(list(parts[task::tasks]), workload, lambda: is_sending(address, sends))
-
-    return spark.range(tasks, numPartitions=tasks).mapInArrow(run, OBSERVATION)
+        rows.mapInArrow(run, OBSERVATION).write.parquet(f"{output}/role=all", "append", "run")
+    if coordinator.failure:
+        raise EndpointFailed(coordinator.failure)
 
 
-def run_once(task: str, batches: Iterator[list[Observation]], address: tuple[str, int]) -> Iterator[pa.RecordBatch]:
-    """In a Spark task: reads `batches`, which makes the calls, unless another attempt has begun to. Then it raises
-    TaskRefused. `task` is unique in the run."""
-    context = TaskContext.get()
-    assert context is not None
-    with claim_task(address, task, context.taskAttemptId()):
-        yield from report_progress(batches, address)
+def run_task(played: Replay, task: int, tasks: int, calls: Calls, address: Address) -> Iterator[list[Observation]]:
+    """Plays one task, and yields its observations. The loop has a thread of its own, so that it goes on while Spark
+    writes them."""
+    import uvloop  # Machines that only audit need not have it.
 
+    results: queue.Queue[list[Observation] | BaseException | None] = queue.Queue(_BATCHES_MAX)
+    abandoned, counts = threading.Event(), Counter[str]()
 
-def is_sending(address: tuple[str, int], sends: int) -> bool:
-    """Whether some of `sends` sends are not acknowledged yet, as far as the driver at this address knows."""
-    if not sends:
-        return False
-    totals = fetch_totals(address)
-    return totals is None or totals.get("send ok", 0) < sends
+    async def report(seen: list[Observation], is_busy: bool, failure: str) -> Status:
+        if abandoned.is_set():
+            return Status(failure="Spark has ended the task")
+        if seen:
+            results.put(seen)
+            counts.update([f"{one.event} {one.outcome}" for one in seen])
+        return await asyncio.to_thread(report_status, address, task, counts, is_busy, failure)
 
+    async def play() -> None:
+        connections = Connections(played.endpoints, played.access)
+        left_s = await asyncio.to_thread(await_start, address, task)
+        await Task(played, task, tasks, left_s, connections).play(calls, report)
 
-def report_progress(batches: Iterator[list[Observation]], address: tuple[str, int]) -> Iterator[pa.RecordBatch]:
-    """The observations, in the form that Spark needs; reports their counts to the driver."""
-    import pyarrow as pa
+    def run() -> None:
+        try:
+            results.put(uvloop.run(play()))
+        except BaseException as error:
+            results.put(error)
 
-    pa.array([""])  # The first conversion imports pandas, which would hold up the first calls.
-    reporter = Reporter(address)
+    threading.Thread(target=run, name="replay", daemon=True).start()
     try:
-        for batch in batches:
-            reporter.add(Counter(f"{seen.event} {seen.outcome}" for seen in batch))
-            yield pa.RecordBatch.from_pydict({name: [getattr(seen, name) for seen in batch] for name in _COLUMNS})
+        for result in iter(results.get, None):
+            if isinstance(result, BaseException):
+                raise result
+            yield result
     finally:
-        reporter.close()
+        abandoned.set()

@@ -6,13 +6,14 @@ import re
 import secrets
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Any
 
 from cqs.client import CallFailed
 from spark_jobs.common.errors import EndpointFailed
-from spark_jobs.replay.connection import Connection, NotSqs, read_access
+from spark_jobs.replay.client import Client
+from spark_jobs.replay.protocol import PREFIX, NotSqs, get_reason, read_access
 
 ANSWER_S_MAX = 10.0
 TRIES_MAX = 5
@@ -25,49 +26,49 @@ def check_endpoint(endpoint: str) -> None:
     """Creates and deletes a queue. Raises EndpointFailed, which says whether the server is down, refuses the keys or
     is no SQS server."""
     name = f"audit-check-{secrets.token_hex(8)}"
-    with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
+    with closing(Client([endpoint], read_access(), ANSWER_S_MAX)) as client:
         doing = "create a queue"
         try:
-            url = _retry(connection.negotiate, "CreateQueue", {"QueueName": name}, "QueueUrl")["QueueUrl"]
+            url = _retry(client.negotiate, "CreateQueue", {"QueueName": name}, "QueueUrl")["QueueUrl"]
             doing = f"delete the queue {name}"
-            _delete(connection, url)
+            _delete(client, url)
         except CallFailed as error:
-            raise EndpointFailed(f"{endpoint} {_explain(error, doing, connection)}") from None
+            raise EndpointFailed(f"{endpoint} {_explain(error, doing, client)}") from None
 
 
-def remove_queues(endpoint: str, run: str) -> list[str]:
+def remove_queues(endpoints: Sequence[str], run: str) -> list[str]:
     """Deletes the queues whose names begin with the run's and a hyphen. Never raises; returns what is left, each as
     "name: reason", with "run-*" for queues that could not be listed."""
     try:
-        with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
-            return _delete_all(connection, _list_queues(connection, f"{run}-"))
+        with closing(Client(endpoints, read_access(), ANSWER_S_MAX)) as client:
+            return _delete_all(client, _list_queues(client, f"{run}-"))
     except (CallFailed, EndpointFailed) as error:
-        return [f"{run}-*: {_get_reason(error)}"]
+        return [f"{run}-*: {get_reason(error)}"]
 
 
-def remove_topics(endpoint: str, run: str) -> list[str]:
+def remove_topics(endpoints: Sequence[str], run: str) -> list[str]:
     """The same for topics."""
     arns, token = [], None
-    with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
+    with closing(Client(endpoints, read_access(), ANSWER_S_MAX)) as client:
         try:
             for _ in range(PAGES_MAX):
-                page = _retry(connection.call, "ListTopics", {"NextToken": token})
+                page = _retry(client.call, "ListTopics", {"NextToken": token})
                 arns += [one.get("TopicArn", "") for one in page["Topics"]]
                 if not (token := page.get("NextToken")):
                     break
         except CallFailed as error:
-            return [f"{run}-*: {_get_reason(error)}"]
+            return [f"{run}-*: {get_reason(error)}"]
         own = {name: arn for arn in arns if (name := arn.rpartition(":")[2]).startswith(f"{run}-")}
-        return _delete_all(connection, own)
+        return _delete_all(client, own)
 
 
-def _list_queues(connection: Connection, prefix: str) -> dict[str, str]:
+def _list_queues(client: Client, prefix: str) -> dict[str, str]:
     """URLs by name. A server may ignore the prefix."""
     urls: dict[str, str] = {}
     token = None
     for _ in range(PAGES_MAX):
         request = {"QueueNamePrefix": prefix, "MaxResults": 1_000, "NextToken": token}
-        page = _retry(connection.negotiate, "ListQueues", request)
+        page = _retry(client.negotiate, "ListQueues", request)
         listed = page.get("QueueUrls") or []
         if not isinstance(listed, list):
             raise NotSqs("its QueueUrls are no list")
@@ -78,7 +79,7 @@ def _list_queues(connection: Connection, prefix: str) -> dict[str, str]:
     raise NotSqs("its list of queues does not end")
 
 
-def _delete_all(connection: Connection, urls: dict[str, str]) -> list[str]:
+def _delete_all(client: Client, urls: dict[str, str]) -> list[str]:
     """A server that has stopped answering is not waited for again."""
     left, silence = [], ""
     for name, url in urls.items():
@@ -86,21 +87,21 @@ def _delete_all(connection: Connection, urls: dict[str, str]) -> list[str]:
             left.append(f"{name}: {silence}")
             continue
         try:
-            _delete(connection, url)
+            _delete(client, url)
         except CallFailed as error:
-            left.append(f"{name}: {_get_reason(error)}")
-            silence = "" if error.status else _get_reason(error)
+            left.append(f"{name}: {get_reason(error)}")
+            silence = "" if error.status else get_reason(error)
     return left
 
 
-def _delete(connection: Connection, url: str) -> None:
+def _delete(client: Client, url: str) -> None:
     """`url` may be the ARN of a topic."""
     action, member = ("DeleteTopic", "TopicArn") if str(url).startswith("arn:") else ("DeleteQueue", "QueueUrl")
     try:
-        _retry(connection.call, action, {member: url})
+        _retry(client.call, action, {member: url})
     except CallFailed as error:
         # Some servers of the Query protocol confirm with an empty body.
-        if not error.is_not_found and not (error.status == 200 and connection.access.is_query):
+        if not error.is_not_found and not (error.status == 200 and client.access.is_query):
             raise
 
 
@@ -116,11 +117,11 @@ def _retry(call: Callable[..., dict[str, Any]], *arguments: object) -> dict[str,
     return call(*arguments)
 
 
-def _explain(error: CallFailed, doing: str, connection: Connection) -> str:
-    reason, cause = _get_reason(error), error.__cause__
+def _explain(error: CallFailed, doing: str, client: Client) -> str:
+    reason, cause = get_reason(error), error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         return f"has a certificate that is not trusted: {reason}"
-    if isinstance(cause, TimeoutError) and (error.is_in_doubt or "handshake" in str(cause)):
+    if isinstance(cause, TimeoutError) and error.is_in_doubt:
         return f"is no SQS server, or hangs: it accepts a connection and says nothing for {ANSWER_S_MAX:g} s"
     if not error.status and not error.is_in_doubt and not isinstance(cause, ssl.SSLError | ConnectionResetError):
         return f"is down or unreachable: {reason}"
@@ -132,14 +133,8 @@ def _explain(error: CallFailed, doing: str, connection: Connection) -> str:
         return f"is no SQS server: {reason}"
     if error.is_transient or not (error.status in (401, 403) or _KEYS_REFUSED.search(error.code)):
         return f"refuses to {doing}: {reason}"
+    what = "the keys" if "AWS_SECRET_ACCESS_KEY" in client.access.environ else "calls without keys"
     return (
-        f"refuses {'the keys' if connection.has_keys else 'calls without keys'} ({reason}): set AWS_ACCESS_KEY_ID and "
-        f"AWS_SECRET_ACCESS_KEY to a key that may {doing}, and AWS_SESSION_TOKEN and AWS_REGION only as it needs them"
+        f"refuses {what} ({reason}): set {PREFIX}AWS_ACCESS_KEY_ID and {PREFIX}AWS_SECRET_ACCESS_KEY to a key that may "
+        f"{doing}, and {PREFIX}AWS_SESSION_TOKEN and {PREFIX}AWS_REGION only as it needs them"
     )
-
-
-def _get_reason(error: Exception) -> str:
-    """Without the endpoint, and without the advice of `cqs.client` to start a server."""
-    if isinstance(error.__cause__, ConnectionRefusedError):
-        return "connection refused"
-    return re.sub(r"^no answer from \S+ ", "", str(error))

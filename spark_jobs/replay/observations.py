@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import hashlib
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Sequence
 
-OBSERVATION = (
-    "run string, client string, queue string, event string, outcome string, sender string, index long, "
-    "is_intact boolean, message_id string, receive_count long, at_ms long, took_ms double, began_us long, "
-    "ended_us long, position long, group string, md5 string, hidden_ms long, action string, due_us long, "
-    "lag_us long, is_wrapped boolean"
-)
+import msgspec
+import pyarrow as pa
+
+from spark_jobs.common.staging import to_spark
+from spark_jobs.journal.tables import to_arrow
 
 
-@dataclass(frozen=True, slots=True)
-class Observation:
+class Observation(msgspec.Struct, gc=False):
     """One call as its client saw it. A receive has one for each message, all with the same times.
 
     `event`: send, receive, delete, or create (the queue was gone). `outcome`: ok, empty (a receive without messages),
@@ -57,15 +53,24 @@ class Observation:
     """How much later the generator began it, without the time that it waited for the server."""
     is_wrapped: bool = False
     """The copy of a publish is in SNS's envelope."""
+    wait_ms: int = 0
+    """How long a receive was willing to wait."""
+    is_drain: bool = False
+    """The call empties its queue after the recorded calls."""
+    is_unread: bool = False
+    """In the recording, nobody received the message of this send."""
+    retention_ms: int = 0
+    """After so long the message of this send expires; 0 = not within a run."""
 
 
-Observe = Callable[[Observation], None]
+_SCHEMA = to_arrow(Observation)
+OBSERVATION = to_spark(_SCHEMA)
+
+
+def to_batch(seen: Sequence[Observation]) -> pa.RecordBatch:
+    """Converts at least one observation for Spark."""
+    return pa.RecordBatch.from_arrays(list(zip(*map(msgspec.structs.astuple, seen), strict=True)), schema=_SCHEMA)
 
 
 def now_us() -> int:
     return time.time_ns() // 1_000
-
-
-def compute_md5(body: str) -> str:
-    """Of any text that JSON can hold."""
-    return hashlib.md5(body.encode(errors="surrogatepass"), usedforsecurity=False).hexdigest()

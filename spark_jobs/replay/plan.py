@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import msgspec
 
-from cqs.events import Definition
+from cqs.events import MESSAGE_ACTIONS, Definition
+from cqs.limits import MESSAGE_SIZE_MAX
+from spark_jobs.replay.protocol import Access
 from spark_jobs.replay.script import Event
+
+RECEIVE = "ReceiveMessage"
+SEND_ACTIONS = tuple(name for name in MESSAGE_ACTIONS if name.startswith(("Send", "Publish")))
+STEP_ACTIONS = tuple(name for name in MESSAGE_ACTIONS if name.startswith(("Delete", "Change")))
+CONSUMER_ACTIONS = (RECEIVE, "PopMessages", *STEP_ACTIONS)
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -28,9 +38,10 @@ class Entry(msgspec.Struct, frozen=True):
     group: str = ""
     is_repeated: bool = False
     first_ms: int | None = None
+    sender: str = "s"
 
 
-class Call(msgspec.Struct, frozen=True):
+class Call(msgspec.Struct, frozen=True, tag=True):
     """A send, or with a `topic` a publish. Calls with the same `key` keep their order."""
 
     offset_ms: int
@@ -38,6 +49,28 @@ class Call(msgspec.Struct, frozen=True):
     topic: str = ""
     is_batch: bool = False
     key: str = ""
+
+
+class ConsumerCall(msgspec.Struct, frozen=True, tag=True):
+    """One of the recorded `cqs.events.ConsumerCalls`."""
+
+    offset_ms: int
+    queue: str
+    action: str
+    size: int
+    wait_ms: int = 0
+    is_empty: bool = False
+
+
+class Receivers(NamedTuple):
+    """The receivers that a workload has for each queue. They pause after an empty receive."""
+
+    number: int
+    wait_s: int
+    pause_ms: int
+    work_ms: int
+    quit_probability: float
+    has_workers: bool
 
 
 @dataclass(slots=True)
@@ -51,14 +84,28 @@ class QueuePlan:
     receive_max: int = 10
     is_consumed: bool = False
     """Otherwise it is drained only at the end."""
+    is_scheduled: bool = False
+    """Its receives are among the calls. What they leave is drained from the offset `drain_ms`."""
+    drain_ms: int = 0
+    receivers: Receivers | None = None
+    actions: frozenset[str] = frozenset()
+    """Those that its consumers used."""
+    largest_bytes: int = 0
     dead_letter_queue: str = ""
     receives_max: int = 0
     number: int = 0
+    """This and the following are set when the queue is created."""
+    sources: frozenset[int] = frozenset()
+    """The numbers of the queues whose dead letters it gets."""
     name: str = ""
+    label: str = ""
+    """Its name in the results."""
+    bytes_max: int = MESSAGE_SIZE_MAX
+    retention_ms: int = 0
+    delay_s: int = 0
     url: str = ""
     is_pool: bool = False
     is_single_delivery: bool = False
-    """Both as at the target."""
 
     @property
     def is_fifo(self) -> bool:
@@ -79,16 +126,47 @@ class TopicPlan:
     filtered: set[str] = field(default_factory=set)
     wrapped: set[str] = field(default_factory=set)
     arn: str = ""
+    name: str = ""
 
 
 @dataclass(slots=True)
 class Plan:
-    """By recorded name. `actions`: those that the recording has. `notes`: what this replay can't repeat."""
+    """The queues and topics by their recorded names. `notes` says what this replay can't repeat, and `causes` why the
+    number of an action's calls may differ."""
 
     queues: dict[str, QueuePlan]
     topics: dict[str, TopicPlan] = field(default_factory=dict)
-    actions: frozenset[str] = frozenset()
     notes: list[str] = field(default_factory=list)
+    causes: dict[str, list[str]] = field(default_factory=dict)
+    is_paced: bool = True
+    has_serial_senders: bool = False
+    """Each stream of calls is one client, which waits for an answer before it sends again."""
+    drop_probability: float = 0.0
+    least_s: float = 0.0
+    idle_s: float = 2.0
+    """The run lasts at least `least_s`, and until nothing has happened for `idle_s`."""
+
+    def add_cause(self, text: str, *actions: str) -> None:
+        for action in actions:
+            self.causes.setdefault(action, []).append(text)
+
+
+@dataclass(frozen=True, slots=True)
+class Replay:
+    """What all tasks know. With `has_prompt_consumers`, messages have no scripts."""
+
+    run: str
+    plan: Plan
+    endpoints: Sequence[str]
+    access: Access
+    speed: float = 1.0
+    has_prompt_consumers: bool = False
+    seed: int = 1
+
+
+def scale_offset_s(offset_ms: int, speed: float) -> float:
+    """Returns the time of a call at that speed."""
+    return offset_ms / 1_000 / speed if speed else 0.0
 
 
 def scale_s(span_ms: int, speed: float) -> int:
@@ -99,3 +177,11 @@ def scale_s(span_ms: int, speed: float) -> int:
 def scale_lease_s(lease_ms: int, speed: float) -> int:
     """A visibility timeout at that speed. Without pauses it stays, since none is waited for."""
     return min(43_200, max(1, -int(-lease_ms // (1_000 * (speed or 1)))))
+
+
+def list_names(plan: Plan) -> dict[str, str]:
+    """Returns the recorded names by the replay's. One that several accounts have begins with its account."""
+    names = {queue.name: key for key, queue in plan.queues.items()}
+    names |= {one.arn.rpartition(":")[2]: "/".join(arn.split(":")[-2:]) for arn, one in plan.topics.items() if one.arn}
+    uses = Counter(key.rpartition("/")[2] for key in set(names.values()))
+    return {own: short if uses[short := key.rpartition("/")[2]] == 1 else key for own, key in names.items()}

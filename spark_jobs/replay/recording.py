@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -22,19 +23,33 @@ from cqs.events import DEFINITION_REPEAT_MS, DUPLICATE, Definition, EventName
 from cqs.limits import DELAY_S_MAX, TOPIC_MESSAGE_SIZE_DEFAULT
 from cqs.topic import INTERNAL_ACCOUNTS, WEBHOOK_ACCOUNT
 from cqs.util.plural import counted
-from spark_jobs.clients.performance import Performance, measure_buckets, select_flow
+from spark_jobs.clients.performance import CallCount, Performance, measure_buckets, select_flow
 from spark_jobs.common.errors import NoJournal
 from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all
 from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.journal.pruning import TimeRange
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import IS_RECEIVE, TIME_MS, event_in, sent_at_ms
+from spark_jobs.replay import recorded_consumers
 from spark_jobs.replay.plan import Plan, QueuePlan, TopicPlan
 
 EVENTS_MAX = 2_000
 """Of one message, whose body has to hold them."""
 _BEAT_MS = 10_000
 _OPEN_ENDS, _OPEN_MS = (GapKind.NO_END, GapKind.NO_LAST), 2 * _BEAT_MS
+_OF_ALIVE = (
+    "at_ms",
+    "incarnation",
+    "number",
+    "message_id",
+    "batch_size",
+    "batch_ids",
+    "definition",
+    "calls",
+    "consumers",
+)
+_HELD_MS = f"if(begun_ms > 0, begun_ms, {TIME_MS})"
+"""A FIFO delete counts from its begin, or each replayed one would hold up its group for two latencies."""
 _COPY = "struct(queue, delay_ms, events)"
 _CALLS = "array<struct<action string, failed long, buckets array<array<double>>>>"
 _NOT_REPEATED = {
@@ -60,22 +75,27 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """`calls`: `offset_ms`, `key`, `place` (the order within a millisecond) and `call`, a `plan.Call` as JSON."""
+    """`calls`: `offset_ms`, `key`, `place` (the order within a millisecond) and `call`, a `Call` or `ConsumerCall`
+    as JSON."""
 
     plan: Plan
     calls: DataFrame
     performance: Performance
+    length_ms: int
 
 
 def read_source(spark: SparkSession, folders: Sequence[str], part: Selection, stage: str) -> Journal:
     """The files that may have the part, of directories or a `journal_url`; servers may be running. Raises JobError."""
-    until_ms = None if part.until_ms == Selection().until_ms else part.until_ms + _BEAT_MS
+    until_ms = None if part.until_ms == Selection().until_ms else part.until_ms + 3 * _BEAT_MS  # past a long poll
     reach = TimeRange(max(0, part.since_ms - DEFINITION_REPEAT_MS - _BEAT_MS), until_ms)
     return read_journal(spark, folders, stage, reach)
 
 
-def read_recording(journal: Journal, part: Selection, stage: str, source: str) -> Recording:
-    """`stage` is a directory for intermediate files. Raises NoJournal, which names `source`, if nothing was sent."""
+def read_recording(
+    journal: Journal, part: Selection, stage: str, source: str, speed: float = 1.0, *, is_prompt: bool = False
+) -> Recording:
+    """Plans the replay. `is_prompt`: consumers take messages as they come. `stage` is a directory for intermediate
+    files. Raises NoJournal, which names `source`, if nothing was sent."""
     is_within = F.col("at_ms").between(part.since_ms, part.until_ms)
     events = journal.events.where(is_within & part.matches("queue") & ~F.col("account").isin(*INTERNAL_ACCOUNTS))
     events = materialize(events.withColumn("queue", F.expr("concat(account, '/', queue)")), f"{stage}/events")
@@ -87,22 +107,52 @@ def read_recording(journal: Journal, part: Selection, stage: str, source: str) -
         publishes = materialize(journal.publishes.where(is_within), f"{stage}/publishes")
     assert journal.lines is not None
     alive = journal.lines.where(event_in(EventName.ALIVE))
-    alive = alive.select("at_ms", "message_id", "batch_size", "definition", "calls")
-    alive = materialize(alive, f"{stage}/alive")
-    messages = materialize(_select_messages(events, publishes, alive), f"{stage}/messages")
+    alive = materialize(alive.select(*_OF_ALIVE), f"{stage}/alive")
+    sends = materialize(_select_sends(events, alive), f"{stage}/sends")
+    messages = materialize(_select_messages(events, sends, publishes), f"{stage}/messages")
     firsts = materialize(_select_entries(messages, publishes, part), f"{stage}/firsts")
-    entries = materialize(_add_repeats(firsts, events, publishes), f"{stage}/entries")
-    rows = collect_all(**_select_figures(events, publishes, alive, messages, entries, part))
-    performance = _measure(rows)
-    plan = Plan(_plan_queues(rows), _plan_topics(rows), frozenset(performance.actions))
+    entries = materialize(_add_repeats(firsts, sends, publishes), f"{stage}/entries")
+    is_chosen = is_within & part.matches("substring_index(queue, '/', -1)")
+    all_consumed = materialize(recorded_consumers.select_calls(alive).where(is_chosen), f"{stage}/consumed")
+    consumed = recorded_consumers.omit_idle_time(all_consumed, entries)
+    rows = collect_all(
+        **_select_figures(events, publishes, alive, messages, entries, part),
+        consumers=recorded_consumers.summarize_calls(consumed),
+        all_consumers=all_consumed.selectExpr("coalesce(sum(count), 0) AS calls"),
+    )
+    plan, spans = Plan(_plan_queues(rows), _plan_topics(rows)), [*rows["entries"], *rows["consumers"]]
     plan.notes += _list_lacks(journal, rows, part)
-    return Recording(plan, _group_calls(entries, rows["entries"][0]["first_ms"]), performance)
+    spans = spans if speed and not is_prompt else rows["entries"]
+    first_ms, last_ms = min(row["first_ms"] for row in spans), max(row["last_ms"] for row in spans)
+    counts = recorded_consumers.plan_consumers(plan, rows, first_ms, last_ms, speed, is_prompt=is_prompt)
+    counts.update({row["action"]: row["calls"] for row in rows["sends"]})
+    schedule = recorded_consumers.schedule_calls(consumed, rows["consumers"], plan.queues, first_ms, speed)
+    calls = union_all(_group_calls(entries, first_ms), schedule)
+    return Recording(plan, calls, _measure(rows, counts), last_ms - first_ms)
 
 
-def _select_messages(events: DataFrame, publishes: DataFrame, alive: DataFrame) -> DataFrame:
+def _select_sends(events: DataFrame, alive: DataFrame) -> DataFrame:
+    """Selects the sends and their repeats, each with the name of its `batch`, or "". The record of a batch follows
+    their events, and names either all its messages, or the first and their number."""
+    batches = alive.where("batch_size > 0").selectExpr(
+        *("incarnation", "number", "explode(split(coalesce(nullif(batch_ids, ''), message_id), ' ')) AS address"),
+        "struct(concat(incarnation, '/', number) AS name, if(batch_ids = '', batch_size, 1) AS size) AS record",
+    )
+    rows = union_all(events.where(event_in(EventName.SENT, EventName.DEDUPLICATED)), batches)
+    rows = rows.withColumn("record", F.expr("lead(record) OVER (PARTITION BY incarnation, address ORDER BY number)"))
+    commit = "PARTITION BY incarnation, uid, event, coalesce(nullif(sent_ms, 0), at_ms) ORDER BY number"
+    opened = (
+        f"last(if(record.size > 0, struct(record.name, number + record.size AS after), NULL), true) OVER ({commit})"
+    )
+    rows = rows.where("event IS NOT NULL").withColumn("opened", F.expr(opened))
+    return rows.withColumn("batch", F.expr("if(number < opened.after, opened.name, '')"))
+
+
+def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
     """No send of a FIFO group is earlier than its predecessor, whatever the clocks of the nodes that logged them."""
     later = event_in(EventName.HIDDEN, EventName.DELETED, EventName.MOVED)
-    step = f"struct({TIME_MS} AS time_ms, NOT {IS_RECEIVE} AS is_later, number, event, hidden_until_ms, receive_number)"
+    order = f"{TIME_MS} AS logged_ms, NOT {IS_RECEIVE} AS is_later, number"
+    step = f"struct({order}, {_HELD_MS} AS time_ms, event, hidden_until_ms, receive_number)"
     histories = aggregate(
         events.where(f"{IS_RECEIVE} OR {later} OR {event_in(EventName.GIVEN_BACK)}"),
         ["address"],
@@ -110,29 +160,24 @@ def _select_messages(events: DataFrame, publishes: DataFrame, alive: DataFrame) 
         f"collect_list(if({event_in(EventName.GIVEN_BACK)}, receive_number, NULL)) AS released",
         "max(nullif(to_queue, '')) AS to_queue",
     ).withColumn("steps", F.expr("filter(steps, s -> NOT array_contains(released, s.receive_number))"))
-    batches = aggregate(alive.where("batch_size > 0"), ["message_id"], "max(batch_size) AS size")
     copies = aggregate(publishes, ["address"], "min(publish_id) AS publish_id")
     sent = (
-        events.where(event_in(EventName.SENT))
+        sends.where(event_in(EventName.SENT))
         .drop("to_queue", "publish_id")
         .join(histories, "address", "left")
-        .join(batches.withColumnRenamed("message_id", "address"), "address", "left")
         .join(copies, "address", "left")
     )
-    commit = "PARTITION BY incarnation, uid, sent_ms ORDER BY number"
     group = "PARTITION BY uid, generation, if(is_fifo, tenant, address) ORDER BY sequence"
     sent = sent.selectExpr(
         "*",
-        f"last(if(size > 0, struct(address, number + size AS after), NULL), true) OVER ({commit}) AS opened",
         f"max(at_ms) OVER ({group}) AS due_ms",
         f"filter(steps, s -> s.{IS_RECEIVE}) AS receives",
     )
     narrow = "struct(s.time_ms, s.event, s.hidden_until_ms AS until_ms)"
     return sent.selectExpr(
         *("address", "queue", "is_fifo", "is_pool", "is_single_delivery", "tenant", "bytes", "attribute_bytes"),
-        *("sequence", "number", "publish_id", "to_queue", "due_ms"),
+        *("sequence", "number", "publish_id", "to_queue", "due_ms", "batch"),
         "greatest(visible_ms - sent_ms, 0) AS delay_ms",
-        "if(number < opened.after, opened.address, '') AS batch",
         f"transform(slice(steps, 1, {EVENTS_MAX}), s -> {narrow}) AS events",
         "greatest(size(receives), 0) AS deliveries",
         "greatest(sent_ms, visible_ms) AS ready_ms",
@@ -172,33 +217,37 @@ def _select_entries(messages: DataFrame, publishes: DataFrame, part: Selection) 
     return union_all(direct, published).withColumn("index", F.monotonically_increasing_id())
 
 
-def _add_repeats(firsts: DataFrame, events: DataFrame, publishes: DataFrame) -> DataFrame:
+def _add_repeats(firsts: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
     repeats = union_all(
-        events.where(event_in(EventName.DEDUPLICATED)).selectExpr("address AS id", "at_ms"),
-        publishes.where(f"outcome = '{DUPLICATE}'").selectExpr("publish_id AS id", "at_ms"),
+        sends.where(event_in(EventName.DEDUPLICATED)).selectExpr("address AS id", "at_ms", "batch"),
+        publishes.where(f"outcome = '{DUPLICATE}'").selectExpr("publish_id AS id", "at_ms", "message_id AS batch"),
     )
-    rows = firsts.join(aggregate(repeats, ["id"], "collect_list(at_ms) AS times"), "id", "left")
-    rows = rows.selectExpr("*", "posexplode(concat(array(due_ms), coalesce(times, array()))) AS (turn, again_ms)")
+    rows = firsts.join(
+        aggregate(repeats, ["id"], "sort_array(collect_list(struct(at_ms, batch))) AS times"), "id", "left"
+    )
+    turns = "concat(array(struct(due_ms AS at_ms, batch)), coalesce(times, array()))"
+    rows = rows.selectExpr("*", f"posexplode({turns}) AS (turn, again)")
     changed = {
         "is_repeated": "times IS NOT NULL",
         "first_ms": "if(turn > 0, due_ms, NULL)",
-        "due_ms": "if(turn > 0, greatest(again_ms, due_ms + 1), due_ms)",
-        "batch": "if(turn > 0, '', batch)",
+        "due_ms": "if(turn > 0, greatest(again.at_ms, due_ms + 1), due_ms)",
+        "batch": "again.batch",
+        "id": "if(again.batch = '', id, again.batch) || '/' || if(again.batch != '' AND topic = '', 0, turn)",
     }
-    return rows.withColumns({name: F.expr(value) for name, value in changed.items()}).drop("times")
+    return rows.withColumns({name: F.expr(value) for name, value in changed.items()}).drop("times", "again")
 
 
 def _group_calls(entries: DataFrame, first_ms: int) -> DataFrame:
     fields = f"index, bytes, attribute_bytes, tenant AS `group`, is_repeated, first_ms - {first_ms} AS first_ms, copies"
     calls = aggregate(
-        entries.withColumn("id", F.expr("coalesce(nullif(batch, ''), id)")),
-        ["id", "turn", "topic"],
+        entries,
+        ["id", "topic"],
         f"max(due_ms) - {first_ms} AS offset_ms",
         f"sort_array(collect_list(struct(sequence, number, {fields}))) AS entries",
         *("max(batch != '') AS is_batch", "min(key) AS key", "min(struct(sequence, number, index)) AS place"),
     )
-    call = "to_json(struct(offset_ms, entries, topic, is_batch, key), map('ignoreNullFields', 'true')) AS call"
-    return calls.selectExpr("offset_ms", "key", "place", call)
+    call = "struct('Call' AS type, offset_ms, entries, topic, is_batch, key)"
+    return calls.selectExpr("offset_ms", "key", "place", f"to_json({call}, map('ignoreNullFields', 'true')) AS call")
 
 
 def _select_figures(
@@ -209,6 +258,9 @@ def _select_figures(
         ["queue"],
         f"mode(if({IS_RECEIVE} AND NOT is_pop, bigint(round(hidden_until_ms - received_ms, -3)), NULL)) AS lease_ms",
         f"max(if({IS_RECEIVE}, number - call + 1, NULL)) AS receive_max",
+        f"count_if({IS_RECEIVE} AND number = call) AS takes",
+        f"count_if({IS_RECEIVE}) AS deliveries",
+        "sum(count) AS empty",
     )
     defined = alive.where("definition != ''").selectExpr("*", "get_json_object(definition, '$.queue') AS queue")
     nearest = f"max_by(definition, if(at_ms <= {part.until_ms + _BEAT_MS}, at_ms, -at_ms)) AS definition"
@@ -226,11 +278,19 @@ def _select_figures(
             *[f"max({name}) AS {name}" for name in ("is_pool", "is_single_delivery", "to_queue", "deliveries")],
             f"count_if(delay_ms > {DELAY_S_MAX * 1_000}) AS far",
             f"count_if(size(events) >= {EVENTS_MAX}) AS long",
-            "min(delay_ms) AS delay_ms",
+            *("min(delay_ms) AS delay_ms", "count_if(deliveries = 0) AS unread"),
+            "max(bytes + attribute_bytes) AS largest_bytes",
         ),
         "entries": entries.selectExpr(
             *("min(due_ms) AS first_ms", "max(due_ms) AS last_ms", "count_if(turn > 0) AS repeats"),
             f"count_if(topic != '' AND bytes + attribute_bytes > {TOPIC_MESSAGE_SIZE_DEFAULT}) AS large",
+        ),
+        "sends": aggregate(
+            entries.selectExpr(
+                "id", "if(topic = '', 'SendMessage', 'Publish') || if(batch = '', '', 'Batch') AS action"
+            ),
+            ["action"],
+            "count(DISTINCT id) AS calls",
         ),
         "topics": aggregate(published, ["topic"], "count(*) AS publishes"),
         "subscriptions": aggregate(
@@ -248,7 +308,7 @@ def _select_figures(
     }
 
 
-def _measure(rows: Rows) -> Performance:
+def _measure(rows: Rows, counts: Counter[str]) -> Performance:
     [entries], [waits], [backlog] = rows["entries"], rows["waits"], rows["backlog"]
     return Performance(
         sent=sum(row["messages"] for row in rows["queues"]),
@@ -259,25 +319,28 @@ def _measure(rows: Rows) -> Performance:
         publishes=sum(row["publishes"] for row in rows["topics"]),
         errors=sum(row["failed"] for row in rows["buckets"]) if rows["buckets"] else None,
         actions=measure_buckets(rows["buckets"]),
+        counts={action: CallCount(calls) for action, calls in counts.items()},
         **waits,
         **backlog,
     )
 
 
 def _plan_queues(rows: Rows) -> dict[str, QueuePlan]:
-    """Those that got sends, and their dead-letter queues."""
+    """Plans those that got sends or were polled, and the dead-letter queues."""
     defined = {row["queue"]: msgspec.json.decode(row["definition"], type=Definition) for row in rows["definitions"]}
     queues = {}
     for row in rows["queues"]:
         name = row["queue"]
         queue = queues[name] = QueuePlan(defined.get(name) or _infer_definition(row), row["messages"])
+        queue.largest_bytes = row["largest_bytes"]
         target, queue.receives_max = row["to_queue"], max(1, row["deliveries"]) if row["to_queue"] else 0
         if text := queue.definition.attributes.get("RedrivePolicy"):
             policy = json.loads(text)
             target = policy["deadLetterTargetArn"].rpartition(":")[2]
             queue.receives_max = int(policy["maxReceiveCount"])
         queue.dead_letter_queue = f"{name.partition('/')[0]}/{target}" if target else ""
-    for name in {queue.dead_letter_queue for queue in queues.values()} - {"", *queues}:
+    polled = {row["queue"] for row in rows["consumers"]}
+    for name in (polled | {queue.dead_letter_queue for queue in queues.values()}) - {"", *queues}:
         queues[name] = QueuePlan(defined.get(name) or Definition(name))
     for row in rows["receives"]:
         if (name := row["queue"]) in queues:
@@ -319,7 +382,9 @@ def _list_lacks(journal: Journal, rows: Rows, part: Selection) -> list[str]:
     undefined = {row["queue"] for row in rows["queues"]} - {row["queue"] for row in rows["definitions"]}
     moved_back = events.get(EventName.MOVED, {}).get("count", 0) - sum(row["moved"] for row in rows["queues"])
     [entries] = rows["entries"]
+    idle = rows["all_consumers"][0]["calls"] - sum(row["calls"] for row in rows["consumers"])
     counts = [
+        (idle, "call is", "calls are", "left out, from long before the first send or after the last message"),
         *((events[kind]["count"], *words, "not repeated") for kind, words in _NOT_REPEATED.items() if kind in events),
         (moved_back, "move of an older message is", "moves of older messages are", "not repeated"),
         (rows["webhooks"][0]["copies"], "copy for a webhook is", "copies for webhooks are", "not repeated"),

@@ -7,44 +7,49 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from cqs.limits import DELAY_S_MAX
+from cqs.client import CallFailed
+from cqs.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX
 from cqs.util.plural import counted
-from spark_jobs.replay.lossy_client import CallRejected, LossyClient, OutcomeUnknown
-from spark_jobs.replay.plan import Plan, QueuePlan, scale_lease_s, scale_s
+from spark_jobs.replay.client import Client
+from spark_jobs.replay.plan import SEND_ACTIONS, STEP_ACTIONS, Plan, QueuePlan, list_names, scale_lease_s, scale_s
 
 ROUTE_ATTRIBUTE = "cqs.to"
 """The numbers of the queues whose filters a publish matches."""
 NO_TOPICS = "The target creates no topics for this run, so each copy of a publish is sent to its queue."
 _RATE = "cqs:tenant-rate"
 _KEPT = ("DeduplicationScope", "FifoThroughputLimit", "ReceiveMessageWaitTimeSeconds")
-"""Not the retention or the largest size, by which a correct server would drop or refuse the replay's messages."""
+_RETENTION, _SIZE = "MessageRetentionPeriod", "MaximumMessageSize"
+_RETENTION_S_MIN, _RETENTION_S_MAX = 60, 1_209_600
+ENVELOPE_BYTES = 4_096
+"""Room for SNS's envelope with a replay's attributes."""
 
 
-def create_resources(client: LossyClient, plan: Plan, run: str, speed: float) -> None:
-    """Completes the plan, and notes what the target refuses. Raises CallRejected, OutcomeUnknown."""
+def create_resources(client: Client, plan: Plan, run: str, speed: float) -> None:
+    """Completes the plan, and notes what the target refuses. Raises CallFailed."""
     refused: dict[str, set[str]] = defaultdict(set)
     for number, queue in enumerate(plan.queues.values()):
-        queue.number, queue.name = number, f"{run}-{number}{'.fifo' * queue.is_fifo}"
+        queue.number, queue.name = number, queue.name or f"{run}-{number}{'.fifo' * queue.is_fifo}"
         queue.url = client.create_queue(queue.name, scale_lease_s(queue.lease_ms, speed))
     for name, queue in plan.queues.items():
+        if queue.dead_letter_queue:
+            plan.queues[queue.dead_letter_queue].sources |= {queue.number}
         for what in _configure(client, plan, queue, speed):
             refused[what].add(name)
     for what, names in refused.items():
         plan.notes.append(f"The target did not take {what}, for {counted(len(names), 'queue')}.")
+    if refused:
+        plan.add_cause("the target did not take all settings", *STEP_ACTIONS)
     _create_topics(client, plan, run)
+    labels = list_names(plan)
+    for queue in plan.queues.values():
+        queue.label = labels[queue.name]
 
 
-def get_delay_s(queue: QueuePlan, speed: float) -> int:
-    """The delay of the queue itself."""
-    return min(DELAY_S_MAX, scale_s(1_000 * int(queue.definition.attributes.get("DelaySeconds", 0)), speed))
-
-
-def _configure(client: LossyClient, plan: Plan, queue: QueuePlan, speed: float) -> list[str]:
+def _configure(client: Client, plan: Plan, queue: QueuePlan, speed: float) -> list[str]:
     """Returns what was refused."""
     recorded, url = queue.definition, queue.url
     attributes = {name: recorded.attributes[name] for name in _KEPT if name in recorded.attributes}
-    if delay_s := get_delay_s(queue, speed):
-        attributes["DelaySeconds"] = str(delay_s)
+    attributes |= _scale_limits(plan, queue, speed)
     if queue.dead_letter_queue:
         arn = read_arn(client, plan.queues[queue.dead_letter_queue].url)
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": queue.receives_max})
@@ -55,6 +60,9 @@ def _configure(client: LossyClient, plan: Plan, queue: QueuePlan, speed: float) 
     ]
     if "RedrivePolicy" in refused:
         queue.receives_max = 0
+    taken = {name: value for name, value in attributes.items() if name not in refused}
+    queue.delay_s, queue.retention_ms = int(taken.get("DelaySeconds", 0)), 1_000 * int(taken.get(_RETENTION, 0))
+    queue.bytes_max = int(attributes.get(_SIZE, MESSAGE_SIZE_MAX))
     is_pool = recorded.tags.get("cqs:pool") == "true"
     tags = recorded.tags | {
         name: str(_scale_rate(int(rate), speed))
@@ -82,29 +90,44 @@ def _configure(client: LossyClient, plan: Plan, queue: QueuePlan, speed: float) 
     return refused
 
 
+def _scale_limits(plan: Plan, queue: QueuePlan, speed: float) -> dict[str, str]:
+    """Returns the attributes for the delay, the retention and the largest size."""
+    recorded, limits = queue.definition.attributes, {}
+    if delay_s := scale_s(1_000 * int(recorded.get("DelaySeconds", 0)), speed):
+        limits["DelaySeconds"] = min(DELAY_S_MAX, delay_s)
+    if _RETENTION in recorded:
+        retention_s = math.ceil(int(recorded[_RETENTION]) / (speed or 1))
+        limits[_RETENTION] = min(_RETENTION_S_MAX, max(_RETENTION_S_MIN, retention_s))
+    if _SIZE in recorded:
+        is_subscribed = any(queue.definition.queue in topic.queues for topic in plan.topics.values())
+        needed = queue.largest_bytes + 2 * ENVELOPE_BYTES if is_subscribed else 0
+        limits[_SIZE] = min(MESSAGE_SIZE_MAX, max(int(recorded[_SIZE]), needed))
+    return {name: str(value) for name, value in limits.items()}
+
+
 def _scale_rate(rate: int, speed: float) -> int:
     """0 = no limit."""
     return min(1_000_000, math.ceil(rate * speed))
 
 
-def may_change_visibility(client: LossyClient, url: str) -> bool:
+def may_change_visibility(client: Client, url: str) -> bool:
     """False if the server denies it to the client's key."""
     try:
         client.call("ChangeMessageVisibility", {"QueueUrl": url, "ReceiptHandle": "none", "VisibilityTimeout": 0})
-    except (CallRejected, OutcomeUnknown) as error:
+    except CallFailed as error:
         return "AccessDenied" not in str(error)
     return True
 
 
-def has_pool(client: LossyClient, url: str) -> bool:
+def has_pool(client: Client, url: str) -> bool:
     """Whether the server treats the queue as a pool."""
     return try_call(client, "ListTenants", QueueUrl=url, LimitsOnly=True)
 
 
-def _create_topics(client: LossyClient, plan: Plan, run: str) -> None:
+def _create_topics(client: Client, plan: Plan, run: str) -> None:
     allowed: dict[str, list[str]] = defaultdict(list)
     for number, (name, topic) in enumerate(plan.topics.items()):
-        topic.arn = create_topic(client, f"{run}-t{number}{'.fifo' * name.endswith('.fifo')}")
+        topic.arn = create_topic(client, topic.name or f"{run}-t{number}{'.fifo' * name.endswith('.fifo')}")
         for key in topic.queues if topic.arn else ():
             queue, attributes = plan.queues[key], {"RawMessageDelivery": json.dumps(key not in topic.wrapped)}
             if key in topic.filtered:
@@ -113,18 +136,19 @@ def _create_topics(client: LossyClient, plan: Plan, run: str) -> None:
             subscribe(client, allowed[key], queue.url, attributes)
     if not all(topic.arn for topic in plan.topics.values()):
         plan.notes.append(NO_TOPICS)
+        plan.add_cause("the target creates no topics", *SEND_ACTIONS)
 
 
-def create_topic(client: LossyClient, name: str) -> str:
+def create_topic(client: Client, name: str) -> str:
     """Its ARN; "" if the server has no topics, or the key may not create one."""
     attributes = {"FifoTopic": "true"} if name.endswith(".fifo") else {}
     try:
         return str(client.call("CreateTopic", {"Name": name, "Attributes": attributes}, "TopicArn")["TopicArn"])
-    except (CallRejected, OutcomeUnknown):
+    except CallFailed:
         return ""
 
 
-def subscribe(client: LossyClient, topics: Sequence[str], url: str, attributes: Mapping[str, str]) -> None:
+def subscribe(client: Client, topics: Sequence[str], url: str, attributes: Mapping[str, str]) -> None:
     """Lets all these topics send to the queue, and subscribes it to the last."""
     arn = read_arn(client, url)
     allow = {"Effect": "Allow", "Principal": {"Service": "sns.amazonaws.com"}, "Action": "sqs:SendMessage"}
@@ -134,19 +158,19 @@ def subscribe(client: LossyClient, topics: Sequence[str], url: str, attributes: 
     client.call("Subscribe", {"TopicArn": topics[-1], "Protocol": "sqs", "Endpoint": arn, "Attributes": attributes})
 
 
-def read_arn(client: LossyClient, url: str) -> str:
+def read_arn(client: Client, url: str) -> str:
     """ "" if the server does not tell."""
     try:
         found = client.call("GetQueueAttributes", {"QueueUrl": url, "AttributeNames": ["QueueArn"]})
-    except CallRejected:
+    except CallFailed:
         return ""
     return str(found.get("Attributes", {}).get("QueueArn", ""))
 
 
-def try_call(client: LossyClient, action: str, **request: object) -> bool:
+def try_call(client: Client, action: str, **request: object) -> bool:
     """Whether the server has done it. Some answer an action that they lack with no error of SQS."""
     try:
         client.call(action, request)
-    except (CallRejected, OutcomeUnknown):
+    except CallFailed:
         return False
     return True

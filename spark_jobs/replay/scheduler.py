@@ -1,107 +1,98 @@
-"""Runs the calls of a task when they are due, on as many threads as that takes, so that a slow answer delays no other
-call: an open loop."""
+"""Runs the calls of a task side by side, so that a slow answer delays no other call, and tells whose fault it is when
+one begins late.
+
+    due ── the loop is late ── earlier calls are unanswered ── begins ──────── answered
+           the generator's lag │◄──────────────── the server's latency ──────────────►│
+"""
 
 from __future__ import annotations
 
-import heapq
-import threading
+import asyncio
 import time
 from collections import deque
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from itertools import count
+from collections.abc import Coroutine
+from typing import NamedTuple
 
-Job = Callable[[], None]
+from spark_jobs.replay.observations import now_us
+
+BYTES_MAX, CALL_BYTES_MIN = 64 << 20, 64 << 10
+"""The bound on a task's unanswered requests, and the least that one counts for, which bounds their connections."""
 SATURATED = 0.85
-"""The share of a core from which Python's threads mostly wait for each other."""
+"""The share of a core from which answers mostly wait for the loop, and not for the server."""
 
 
-class CpuMeter:
-    """Tells whether this process has been short of CPU in about the last second."""
+class Due(NamedTuple):
+    """When a call should have begun, and how long it has since waited for the server's answers to others."""
 
-    def __init__(self) -> None:
-        self._began = time.monotonic(), time.process_time()
-        self._is_saturated = False
-
-    def is_saturated(self) -> bool:
-        began_s, used_s = self._began
-        if (passed_s := time.monotonic() - began_s) >= 1:
-            self._began = began_s + passed_s, time.process_time()
-            self._is_saturated = self._began[1] - used_s > SATURATED * passed_s
-        return self._is_saturated
+    time_s: float
+    blocked_s: float = 0.0
 
 
 class Scheduler:
-    """Thread-safe. `pending` counts the jobs that have not ended. After a job has raised, no other begins."""
+    """Holds the jobs of a task. Times are by the clock of the loop in which it is created."""
 
-    def __init__(self, threads_max: int) -> None:
-        self._pool = ThreadPoolExecutor(threads_max, "replay")
-        self._changed = threading.Condition()
-        self._timers: list[tuple[float, int, Job]] = []
-        self._waiting: dict[str, deque[Job]] = {}
-        self._numbers = count()
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.now_s = self.loop.time
+        self.pending = 0
+        """How many sends and steps with messages have not ended."""
+        self._jobs: set[asyncio.Task[object]] = set()
         self._error: BaseException | None = None
         self._is_closed = False
-        self.pending = 0
-        threading.Thread(target=self._start_due, name="timers", daemon=True).start()
+        self._free, self._waiting = BYTES_MAX, deque[tuple[int, asyncio.Future[None]]]()
+        self._sample, self._saturated_s = (self.now_s(), time.process_time()), 0.0
 
-    def start(self, job: Job, key: str = "") -> None:
-        """Jobs with the same key run one after another."""
-        with self._changed:
-            if self._is_closed:
-                return
-            self.pending += 1
-            if key in self._waiting:
-                self._waiting[key].append(job)
-                return
-            if key:
-                self._waiting[key] = deque()
-            self._pool.submit(self._run, job, key)
+    def start(self, job: Coroutine[object, None, object]) -> None:
+        """Runs the job beside the others."""
+        self._jobs.add(task := self.loop.create_task(job))
+        task.add_done_callback(self._end)
+        if self._is_closed:
+            task.cancel()
 
-    def start_apart(self, job: Job) -> None:
-        """For a job that may sleep for long: `close` does not wait for it."""
-        with self._changed:
-            self.pending += 1
-        threading.Thread(target=self._run, args=(job, ""), daemon=True).start()
+    async def acquire(self, size: int, due: Due) -> Due:
+        """Waits for room for a request of this size, and adds that wait to `due`. `release` must follow."""
+        size = min(max(size, CALL_BYTES_MIN), BYTES_MAX)
+        if not self._waiting and size <= self._free:
+            self._free -= size
+            return due
+        began_s = self.now_s()
+        self._waiting.append((size, granted := self.loop.create_future()))
+        await granted
+        return Due(due.time_s, due.blocked_s + self.now_s() - began_s)
 
-    def start_at(self, due_s: float, job: Job) -> None:
-        """`due_s` is by the monotonic clock."""
-        with self._changed:
-            self.pending += 1
-            heapq.heappush(self._timers, (due_s, next(self._numbers), job))
-            if self._timers[0][2] is job:
-                self._changed.notify()
+    def release(self, size: int) -> None:
+        self._free += min(max(size, CALL_BYTES_MIN), BYTES_MAX)
+        while self._waiting and self._waiting[0][0] <= self._free and not self._is_closed:
+            size, granted = self._waiting.popleft()
+            self._free -= size
+            granted.set_result(None)
+
+    def measure(self, due: Due | None) -> dict[str, int]:
+        """Returns the fields `due_us` and `lag_us` of a call that begins now."""
+        if due is None:
+            return {}
+        late_s = max(0.0, self.now_s() - due.time_s)
+        lag_s = max(0.0, late_s - max(0.0, due.blocked_s - self._saturated_s))
+        return {"due_us": now_us() - int(late_s * 1e6), "lag_us": int(lag_s * 1e6)}
 
     def check(self) -> None:
-        """Raises what a job has raised."""
+        """Raises what a job has raised, and samples the use of the CPU. Call it a few times a second."""
         if self._error is not None:
             raise self._error
+        began_s, used_s = self._sample
+        if (passed_s := self.now_s() - began_s) >= 1:
+            self._sample = began_s + passed_s, time.process_time()
+            is_saturated = self._sample[1] - used_s > SATURATED * passed_s
+            self._saturated_s = self._saturated_s + passed_s if is_saturated else 0.0
 
-    def close(self) -> None:
-        """Drops the jobs that have not begun, and waits for the others."""
-        with self._changed:
-            self._is_closed = True
-            self._changed.notify()
-        self._pool.shutdown(cancel_futures=True)
+    async def close(self) -> None:
+        """Cancels the jobs."""
+        self._is_closed = True
+        for job in self._jobs:
+            job.cancel()
+        await asyncio.gather(*self._jobs, return_exceptions=True)
 
-    def _run(self, job: Job, key: str) -> None:
-        while not self._is_closed and self._error is None:
-            try:
-                job()
-            except BaseException as error:
-                self._error = self._error or error
-            with self._changed:
-                self.pending -= 1
-                if not self._waiting.get(key):
-                    self._waiting.pop(key, None)
-                    return
-                job = self._waiting[key].popleft()
-
-    def _start_due(self) -> None:
-        with self._changed:
-            while not self._is_closed:
-                left_s = self._timers[0][0] - time.monotonic() if self._timers else None
-                if left_s is not None and left_s <= 0:
-                    self._pool.submit(self._run, heapq.heappop(self._timers)[2], "")
-                else:
-                    self._changed.wait(left_s)
+    def _end(self, job: asyncio.Task[object]) -> None:
+        self._jobs.discard(job)
+        if not job.cancelled() and (error := job.exception()):
+            self._error = self._error or error

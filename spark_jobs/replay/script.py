@@ -81,7 +81,9 @@ def encode_script(by_queue: Mapping[int, Attempts]) -> str:
 
 
 def decode_script(body: str) -> dict[int, Attempts]:
-    """Empty if the body has none."""
+    """Reads the script of a body, which is empty if it has none."""
+    if "{" not in body:
+        return {}
     try:
         return _decode(body[body.index("{") : body.index("}") + 1])
     except ValueError:

@@ -13,7 +13,7 @@ from spark_jobs.workload import CQS_PAPER, PaperRow
 
 HEAD = (
     *("goal a queue", "sent/s", "empty %", "calls/s a node", "avg ms", "median ms", "p95 ms", "p90 ms", "max ms"),
-    *("duplicates", "lost"),
+    *("duplicates", "lost", "generator's lag, p99 ms"),
 )
 
 
@@ -35,6 +35,7 @@ def measure_table(seen: DataFrame, queues: Sequence[Mapping[str, Any]], nodes: i
         f"count(*) * 1e6 / max(last_us - first_us) / {nodes} AS ops_per_node",
         *("avg(took_ms) AS mean_ms", "percentile_approx(took_ms, 0.5) AS median_ms", "max(took_ms) AS max_ms"),
         *(f"percentile_approx(took_ms, 0.{share}) AS p{share}_ms" for share in (90, 95)),
+        "percentile_approx(lag_us / 1000, 0.99) AS lag_ms",
     )
     table = []
     for row in sorted(collect_all(rows=figures)["rows"], key=lambda row: row["goal"]):
@@ -43,5 +44,6 @@ def measure_table(seen: DataFrame, queues: Sequence[Mapping[str, Any]], nodes: i
         lost = str(round(sum(one["loss_rate"] * one["acknowledged"] for one in own))) if is_known else "unproven"
         theirs = zip(PaperRow._fields, CQS_PAPER[row["goal"]], strict=True)
         cells = [f"{number(row[name] or 0)} ({value:,})" for name, value in theirs]
-        table.append([f"{row['goal']:,}", *cells, str(sum(queue["duplicates"] for queue in own)), lost])
+        duplicates = str(sum(queue["duplicates"] for queue in own))
+        table.append([f"{row['goal']:,}", *cells, duplicates, lost, number(row["lag_ms"])])
     return table

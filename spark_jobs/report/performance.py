@@ -24,8 +24,8 @@ _COUNTS = {
     "publishes": "publishes",
 }
 _METHOD = (
-    "In a run, a latency counts from when the call was due. A recording's errors and latencies were measured inside "
-    "the servers, for all queues, and rounded up."
+    "In a run, a latency counts from when the call was due, without the generator's own lag. A recording's errors and "
+    "latencies were measured inside the servers, for all queues, and rounded up."
 )
 _RECEIVES = "ReceiveMessage, with waits"
 Figures = dict[str, tuple[float | None, ...]]
@@ -44,16 +44,24 @@ class Answer(msgspec.Struct, frozen=True):
     notes: Sequence[str] = ()
     names: Mapping[str, str] = {}
     paper_table: Sequence[Sequence[str]] = ()
+    other_calls: Sequence[str] = ()
+    """For each action whose count is not the recorded one, why."""
+    is_same_load: bool = True
+
+    @property
+    def headline(self) -> str:
+        return self.pace + ", but the calls were not the recorded ones" * (not self.is_same_load)
 
 
 def render_pace(answer: Answer) -> str:
     """The half of the header that stands beside the verdict."""
-    colour = f"var(--{'violated' if answer.broken_limits else _COLOURS[answer.pace]})"
-    heading = answer.pace.capitalize() + "; a limit was broken" * bool(answer.broken_limits)
+    own = "unproven" if answer.pace is Pace.KEPT and not answer.is_same_load else _COLOURS[answer.pace]
+    colour = f"var(--{'violated' if answer.broken_limits else own})"
+    heading = answer.headline.capitalize() + "; a limit was broken" * bool(answer.broken_limits)
     return (
         f'<header style="border-color:{colour}"><p class="run">{escape(answer.subject)}</p>'
         f'<p class="pace" style="color:{colour}">{heading}</p>'
-        f"<p>{escape(answer.reason)}</p>{bullets(answer.broken_limits)}</header>"
+        f"<p>{escape(answer.reason)}</p>{bullets([*answer.broken_limits, *answer.other_calls])}</header>"
     )
 
 
@@ -84,6 +92,7 @@ def _read_run(figures: Mapping[str, Any] | None) -> Performance | None:
 def _list_totals(one: Performance) -> Figures:
     rates = {"messages a second": one.rate, "failed calls": one.errors, "largest backlog": one.backlog}
     counts = {label: getattr(one, name) for label, name in _COUNTS.items()}
+    counts |= {f"{name} calls": one.counts[name].calls for name in MESSAGE_ACTIONS if name in one.counts}
     return {label: (value,) for label, value in (rates | counts).items()}
 
 

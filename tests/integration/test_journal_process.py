@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import sqlite3
 import time
 from contextlib import closing
@@ -13,8 +12,9 @@ import pytest
 from cqs import ids
 from cqs.events import EventName
 from cqs.journal.files import find_files
-from spark_jobs.replay.lossy_client import Content, LossyClient
+from spark_jobs.replay.bodies import Content
 from tests.sdk.server_process import ServerProcess
+from tests.spark.sqs import Sqs
 from tests.unit.journal.bench import lines_of
 from tests.waiting import wait_until
 
@@ -25,7 +25,7 @@ _WRITTEN_S_MAX = 240
 
 
 def play(server: ServerProcess, count: int) -> None:
-    client = LossyClient(server.url, "c", random.Random(1))
+    client = Sqs(server.url)
     url = client.create_queue("orders", 30)
     for index in range(count):
         client.send(url, f"body {index}", Content("run", "s", index, True))
@@ -67,7 +67,7 @@ def test_the_journal_shows_that_rows_have_vanished_from_the_store(tmp_path: Path
     server = ServerProcess(tmp_path, "--journal", "full", "--journal-file-age", "1s")
     server.start()
     try:
-        client = LossyClient(server.url, "c", random.Random(1))
+        client = Sqs(server.url)
         url = client.create_queue("orders", 30)
         for index in range(3):
             client.send(url, f"body {index}", Content("run", "s", index, True))

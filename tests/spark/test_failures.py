@@ -18,7 +18,7 @@ Traceback (most recent call last):
 ValueError: first
 
 During handling of the above exception, another exception occurred:
-spark_jobs.replay.lossy_client.CallRejected: http://127.0.0.1:1 refused a send 50 times: 400 b'no such queue'
+cqs.client.errors.CallFailed: http://127.0.0.1:1 refused a send 50 times: 400 b'no such queue'
 """
 
 
@@ -107,7 +107,7 @@ def test_failure_of_a_task_is_told_by_its_last_exception(capsys: pytest.CaptureF
     assert report_failure(describe_failure(RuntimeError(TRACE), "1g")) == 2
     told = capsys.readouterr().err
     assert told.startswith(
-        "audit: Spark failed: spark_jobs.replay.lossy_client.CallRejected: http://127.0.0.1:1 refused a send 50 times"
+        "audit: Spark failed: cqs.client.errors.CallFailed: http://127.0.0.1:1 refused a send 50 times"
     )
     assert describe_failure(RuntimeError(""), "1g") == "Spark failed: it did not say why"
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import random
 from pathlib import Path
 
 import pytest
 
 from spark_jobs.common.errors import BadWorkload
-from spark_jobs.replay.lossy_client import build_body, parse_body
+from spark_jobs.replay.bodies import build_body, parse_body
 from spark_jobs.workload import Workload, cqs_table, named, published
 
 
@@ -84,7 +83,7 @@ def test_unknown_name_lists_the_known_ones() -> None:
 
 
 def test_body_checks_itself() -> None:
-    body = build_body("run", "s-1", 7, 1_000, random.Random(1))
+    body = build_body("run", "s-1", 7, 1_000)
     content = parse_body(body)
 
     assert len(body) == 1_000

@@ -1,9 +1,9 @@
 """Observations written by hand, one queue for each case, in one audit. Times are in ms."""
 
 from contextlib import nullcontext
-from dataclasses import astuple
 
 import pytest
+from msgspec.structs import astuple
 from pyarrow import parquet
 
 from spark_jobs.audit import Rules

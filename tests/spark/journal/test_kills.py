@@ -4,7 +4,6 @@ concerns, and never claims "lost 0"."""
 from __future__ import annotations
 
 import os
-import random
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,11 +17,11 @@ from cqs.journal.files import find_files
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State, format_verdict_line
 from spark_jobs.journal.integrity import GapKind
-from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.integration.test_journal_recorder import recorders_of
 from tests.processes import hurry, is_stopped, runs
 from tests.sdk.server_process import ServerProcess
+from tests.spark.sqs import Sqs
 from tests.unit.journal.bench import lines_of
 from tests.waiting import wait_until
 
@@ -54,7 +53,7 @@ def addresses(lines: list[Line], event: EventName) -> set[str]:
 
 
 def send(server: ServerProcess, count: int) -> None:
-    client = LossyClient(server.url, "c", random.Random(1))
+    client = Sqs(server.url)
     url = client.create_queue("orders", 30)
     for first in range(0, count, 10):
         entries = [{"Id": f"{index}", "MessageBody": f"body {index}"} for index in range(first, min(count, first + 10))]
@@ -64,7 +63,7 @@ def send(server: ServerProcess, count: int) -> None:
 
 def drain(server: ServerProcess) -> int:
     """Receives and deletes all messages. Returns how many there were."""
-    client = LossyClient(server.url, "c", random.Random(1))
+    client = Sqs(server.url)
     url = client.create_queue("orders", 30)
     count = 0
     while received := client.receive(url, 10, 0):

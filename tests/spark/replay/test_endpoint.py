@@ -9,12 +9,16 @@ import pytest
 
 from benchmarks.peers import KEY_ID, SECRET, checked_flags
 from spark_jobs.common.errors import JobError
-from spark_jobs.replay import endpoint, load_clients
-from spark_jobs.replay.driver import plan_clients
+from spark_jobs.replay import endpoint
+from spark_jobs.replay.driver import prepare
 from spark_jobs.replay.endpoint import check_endpoint, remove_queues
+from spark_jobs.replay.generated import generate_calls, plan_workload
+from spark_jobs.replay.plan import Replay
+from spark_jobs.replay.protocol import Access, read_access
 from spark_jobs.workload import Workload
 from tests.sdk.server_process import ServerProcess
 from tests.spark.replay.stranger import refuse, respond, serve
+from tests.spark.replay.test_recorded import play
 
 
 @pytest.fixture(autouse=True)
@@ -35,7 +39,7 @@ def test_server_that_is_down_is_told():
         url = f"http://127.0.0.1:{unused.getsockname()[1]}"
 
         assert complain(url) == "is down or unreachable: connection refused"
-        assert remove_queues(url, "run") == ["run-*: connection refused"]
+        assert remove_queues([url], "run") == ["run-*: connection refused"]
 
 
 @pytest.mark.parametrize(
@@ -87,10 +91,10 @@ def test_server_that_speaks_only_the_query_protocol_is_called_in_it():
 
     with serve(answer) as url:
         check_endpoint(url)
-        parts = plan_clients(Workload("w", visibility_s=7), [url], "run", 1)
-        assert remove_queues(url, "run") == []
+        played = prepare(Replay("run", plan_workload(Workload("w", visibility_s=7), "run"), [url], Access(), 1, True))
+        assert remove_queues([url], "run") == []
 
-    assert all(part.access.is_query for part in parts)
+    assert played.access.is_query
     assert [form["Action"] for form in forms] == [
         "CreateQueue",
         "DeleteQueue",
@@ -116,7 +120,7 @@ def test_only_queues_of_the_run_are_removed_whatever_the_server_lists():
         return (answers.get(asked[-1]) or [respond({})]).pop()
 
     with serve(answer) as url:
-        assert remove_queues(url, "run") == ["run-1: 400 AccessDenied: no"]
+        assert remove_queues([url], "run") == ["run-1: 400 AccessDenied: no"]
 
     assert asked == ["run-0", "run-0", "run-1", "run-2.fifo", "run-3"]
 
@@ -133,13 +137,13 @@ def test_calls_are_signed_with_the_keys_of_the_driver(tmp_path, monkeypatch):
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
         check_endpoint(server.url)
         load = Workload("w", messages=3)
-        parts = plan_clients(load, [server.url], "run", 1)
+        played = prepare(Replay("run", plan_workload(load, "run"), [server.url], read_access()))
         with monkeypatch.context() as task:
             task.delenv("AWS_SECRET_ACCESS_KEY")
-            seen = [one for batch in load_clients.run_clients(parts, load) for one in batch]
-        assert remove_queues(server.url, "run") == []
+            seen = play(played, *generate_calls(load, played.plan, "", 1, 0, 1))
+        assert remove_queues([server.url], "run") == []
     finally:
         server.kill()
 
     assert [one.outcome for one in seen if one.event == "delete"] == ["ok"] * 3
-    assert KEY_ID not in repr((parts, seen)) and SECRET not in repr((parts, seen))
+    assert KEY_ID not in repr((played, seen)) and SECRET not in repr((played, seen))

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 
 import pytest
@@ -18,13 +18,13 @@ from benchmarks.peers import PEERS
 from benchmarks.running import running
 from cqs.client import Client
 from spark_jobs import proof
-from spark_jobs.replay.endpoint import Connection, read_access
 from spark_jobs.replay.recording import Selection, read_recording, read_source
 from spark_jobs.replay.resources import NO_TOPICS
 from tests.integration.process import ROOT
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 from tests.spark.replay import mixed
+from tests.spark.sqs import Sqs
 
 pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("shared_session")]
 COUNTS = {"sent": 152, "redeliveries": 14, "dead_letters": 7, "repeated_sends": 10, "publishes": 22}
@@ -104,7 +104,8 @@ def test_the_second_journal_has_the_first_ones_counts_and_a_slow_proxy_shows(jou
         words = "--endpoint", url, "--compare", str(tmp_path / "first"), "--max-p99-ms", "199"
         code, figures = replay(journal, tmp_path / "slow", *words)
         assert client.call("ListQueues")["QueueUrls"] == [own]
-        assert Connection(server.url, "test", read_access()).call("ListTopics", {})["Topics"] == []
+        with closing(Sqs(server.url)) as sns:
+            assert sns.call("ListTopics", {})["Topics"] == []
     server.stop()
 
     assert code == 4

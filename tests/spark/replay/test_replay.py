@@ -11,19 +11,18 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame, DataFrameWriter, SparkSession
 
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
 from spark_jobs.common.errors import NoStore
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure
 from spark_jobs.journal.reader import read_journal
-from spark_jobs.replay.caller import Replay
+from spark_jobs.replay import replay
 from spark_jobs.replay.client_checks import check_total_queue
-from spark_jobs.replay.connection import Access
-from spark_jobs.replay.driver import plan_clients, read_observations, replay, run_in_tasks
-from spark_jobs.replay.progress import show_progress
-from spark_jobs.replay.recorded import replay_recorded, sort_calls
+from spark_jobs.replay.driver import read_observations, replay_recorded, sort_calls
+from spark_jobs.replay.plan import Replay
+from spark_jobs.replay.protocol import Access
 from spark_jobs.replay.recording import Selection, read_recording
 from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.workload import Workload
@@ -63,20 +62,18 @@ def test_each_receiver_that_quits_is_one_redelivery(spark: SparkSession, tmp_pat
 
 
 @pytest.mark.extended
-def test_task_that_runs_again_makes_no_call(spark):
-    load, calls = Workload("w", senders=2, receivers=0, messages=3), []
+def test_task_that_runs_again_makes_no_call(spark, tmp_path, monkeypatch):
+    load, calls, write = Workload("w", senders=2, receivers=0, messages=3), [], DataFrameWriter.parquet
 
     def answer(action, _):
         calls.append(action)
         return respond({"QueueUrl": "q", "MessageId": "m"})
 
-    with serve(answer) as url, show_progress(lambda _: None) as address:
-        played = run_in_tasks(spark, plan_clients(load, [url], "run", 1), load, address, 2, 0)
-        assert len(played.collect()) == 6
-        with pytest.raises(SPARK_FAILURES) as raised:
-            played.select("event").collect()
+    monkeypatch.setattr(DataFrameWriter, "parquet", lambda *args: [write(*args), write(*args)])
+    with serve(answer) as url, pytest.raises(SPARK_FAILURES) as raised:
+        replay(spark, load, [url], "run", str(tmp_path), tell=print)
 
-    assert describe_failure(raised.value, "1g").startswith("Spark started the task of s0-")
+    assert describe_failure(raised.value, "1g").startswith("Spark started task ")
     assert calls.count("SendMessage") == 6
 
 
@@ -99,7 +96,7 @@ def play_twice_as_fast(spark, tmp_path, golden, server, run) -> DataFrame:
     """Returns the observations."""
     golden.close()
     stage, output = str(tmp_path / "stage"), (tmp_path / "observations").as_uri()
-    found = read_recording(read_journal(spark, [str(tmp_path / "journal")], stage), Selection(), stage, "")
+    found = read_recording(read_journal(spark, [str(tmp_path / "journal")], stage), Selection(), stage, "", 2)
     replay_recorded(found.calls, Replay(run, found.plan, [server.url], Access(), 2), output, lambda _: None)
     return read_observations(spark, output, run).cache()
 
@@ -116,8 +113,8 @@ def test_recorded_journal_is_played_again_as_it_was(spark: SparkSession, tmp_pat
     seen = check_total_queue(observations)
     assert (seen["attempts"], seen["ok"], seen["lost"], seen["unexpected"]) == (30, 30, 0, 0)
     sent = observations.where("event = 'send'")
-    assert {row["queue"] for row in sent.collect()} == {"again-0", "again-1.fifo"}
-    first, late = (sent.where(f"queue = '{name}'").collect() for name in ("again-0", "again-1.fifo"))
+    assert {row["queue"] for row in sent.collect()} == {"orders", "payments.fifo"}
+    first, late = (sent.where(f"queue = '{name}'").collect() for name in ("orders", "payments.fifo"))
     assert min(row.began_us for row in late) - min(row.due_us for row in first) >= 900_000
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import sqlite3
 import threading
 from collections.abc import Iterator
@@ -16,10 +15,10 @@ from cqs import ids
 from spark_jobs.__main__ import _arguments, run_audit
 from spark_jobs.audit import Audit
 from spark_jobs.checks.verdict import State
-from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores import live
 from tests.s3_server import serve_s3
 from tests.sdk.server_process import ServerProcess
+from tests.spark.sqs import Sqs
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -45,7 +44,7 @@ def load(server: ServerProcess) -> Iterator[list[int]]:
     done, is_over = [0], threading.Event()
 
     def run() -> None:
-        client = LossyClient(server.url, "busy", random.Random(1))
+        client = Sqs(server.url)
         url = client.create_queue("busy", 30)
         while not is_over.wait(ROUND_S):
             _send(client, url, 10)
@@ -63,7 +62,7 @@ def load(server: ServerProcess) -> Iterator[list[int]]:
         busy.join()
 
 
-def _send(client: LossyClient, url: str, count: int) -> list[str]:
+def _send(client: Sqs, url: str, count: int) -> list[str]:
     """Sends a batch and returns the message ids."""
     entries = [{"Id": f"{number}", "MessageBody": f"body {number}"} for number in range(count)]
     answer = client.call("SendMessageBatch", {"QueueUrl": url, "Entries": entries})
@@ -77,7 +76,7 @@ def audited(spark: SparkSession, folder: Path, *options: str) -> Audit:
 
 
 def test_server_is_audited_while_it_serves(spark: SparkSession, tmp_path: Path, server: ServerProcess) -> None:
-    client = LossyClient(server.url, "c", random.Random(2))
+    client = Sqs(server.url)
     url = client.create_queue("waiting", 30)
     waiting = [name for _ in range(WAITING // 10) for name in _send(client, url, 10)]
     with load(server) as done:
@@ -110,7 +109,7 @@ def test_audit_of_a_bucket_waits_for_the_uploads(
         server = ServerProcess(data, "--journal", "full", "--journal-url", "s3://journal")
         server.start()
         try:
-            with closing(LossyClient(server.url, "c", random.Random(2))) as client:
+            with closing(Sqs(server.url)) as client:
                 _send(client, client.create_queue("waiting", 30), 10)
             sent_ms = live.now_ms()
             wait_until(lambda: live.now_ms() > sent_ms + MARGIN_MS)

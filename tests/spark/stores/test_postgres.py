@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import random
 import shutil
 import ssl
 import tempfile
@@ -24,7 +23,6 @@ from spark_jobs.checks.window import format_utc
 from spark_jobs.common.arguments import remove_passwords
 from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.journal.integrity import GapKind
-from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.stores import live, postgres
 from spark_jobs.stores.postgres import Schema, read_batches, read_postgres
 from tests.contract.postgres.home import PostgresHome
@@ -33,6 +31,7 @@ from tests.needs import needs
 from tests.patching import replace_in
 from tests.postgres_server import create_database, run_postgres
 from tests.spark import planted
+from tests.spark.sqs import Sqs
 from tests.spark.stores.test_reconcile import SEED, audited, check
 from tests.tls import certificate
 from tests.waiting import wait_until
@@ -141,7 +140,7 @@ def test_command_in_a_report_has_no_password():
 
 def work(server):
     """Leaves messages waiting, in flight and deleted in two queues. Returns the id of the last one, which waits."""
-    with closing(LossyClient(server.endpoint, "c", random.Random(1))) as client:
+    with closing(Sqs(server.endpoint)) as client:
         for name, attributes in (("jobs.fifo", {"FifoQueue": "true"}), ("jobs", {})):
             url = client.call("CreateQueue", {"QueueName": name, "Attributes": attributes})["QueueUrl"]
             for number in range(12):

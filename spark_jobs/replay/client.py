@@ -1,0 +1,56 @@
+"""The blocking client with which the driver prepares a run, and cleans up after it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from cqs.client import CallFailed
+from spark_jobs.replay.connections import TIMEOUT_S, Connections
+from spark_jobs.replay.protocol import Access, NotSqs, build_create_request
+
+
+class Client:
+    """Makes one call at a time. Its methods raise CallFailed."""
+
+    def __init__(self, endpoints: Sequence[str], access: Access, timeout_s: float = TIMEOUT_S) -> None:
+        """Raises EndpointFailed for an endpoint or a variable that can't be used."""
+        self.access = access
+        self._by_protocol = {
+            is_query: Connections(endpoints, replace(access, is_query=is_query), timeout_s)
+            for is_query in (False, True)
+        }
+        self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
+
+    def call(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
+        """Returns the response, in which the members `texts` are texts."""
+        return self._runner.run(self._by_protocol[self.access.is_query].call(action, request, *texts))
+
+    def negotiate(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
+        """Like `call`, for an action that may be repeated: tries the Query protocol if JSON is not understood, and
+        keeps it in `access` if the server speaks it."""
+        try:
+            return self.call(action, request, *texts)
+        except CallFailed as error:
+            before = self.access
+            if before.is_query or not (isinstance(error, NotSqs) or error.code in ("MissingAction", "InvalidAction")):
+                raise
+            self.access = replace(before, is_query=True)
+            try:
+                return self.call(action, request, *texts)
+            except CallFailed as second:
+                if second.code and not error.is_transient:
+                    raise
+                self.access = before
+            raise
+
+    def create_queue(self, name: str, visibility_s: int) -> str:
+        """Returns its URL."""
+        return str(self.negotiate("CreateQueue", build_create_request(name, visibility_s), "QueueUrl")["QueueUrl"])
+
+    def close(self) -> None:
+        for connections in self._by_protocol.values():
+            self._runner.run(connections.close())
+        self._runner.close()

@@ -1,0 +1,142 @@
+"""The requests and responses of any SQS server, on the wire format of `cqs.client`. Unlike that client, it reads the
+errors of other servers, and has the Query protocol, which is all that some of them speak."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+from xml.etree import ElementTree
+
+import msgspec
+
+from cqs.client import CallFailed, Keys
+from cqs.client.options import Settings
+from cqs.client.wire import Response, build_post, build_request, encode_members
+from cqs.errors import ConfigError
+from spark_jobs.common.errors import EndpointFailed, JobError
+from spark_jobs.replay.query import SNS_ACTIONS, encode_form, read_xml
+
+PREFIX = "REPLAY_"
+"""Before the name of a variable, it makes that one apply to the target and not to a bucket."""
+_TEXT_MAX = 200
+_SECRETS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+_VARIABLES = (*_SECRETS, "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_CA_BUNDLE")
+_THROTTLED = re.compile("Throttl|OverLimit|RequestLimitExceeded")
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """How to call a server. The driver finds it out, and its tasks use no variables of their own."""
+
+    environ: Mapping[str, str] = field(default_factory=dict, repr=False)
+    is_query: bool = False
+
+
+def read_access() -> Access:
+    """Reads the target's keys, region and authorities from the environment. Raises JobError for half a key."""
+    own, shared = ({name: os.environ.get(prefix + name, "") for name in _VARIABLES} for prefix in (PREFIX, ""))
+    if any(own[name] for name in _SECRETS):
+        if not all(own[name] for name in _SECRETS[:2]):
+            raise JobError(f"Set both {PREFIX}{_SECRETS[0]} and {PREFIX}{_SECRETS[1]}.")
+        shared |= dict.fromkeys(_SECRETS, "")
+    own["AWS_REGION"] = own["AWS_REGION"] or own["AWS_DEFAULT_REGION"]
+    return Access({name: value for name in _VARIABLES if (value := own[name] or shared[name])})
+
+
+class NotSqs(CallFailed):
+    """An HTTP response that no SQS server gives."""
+
+
+class Dropped(CallFailed):
+    """A call that has no response, on purpose."""
+
+
+class Codec:
+    """Writes the requests for one endpoint, and reads its responses. No error's text contains a key."""
+
+    def __init__(self, endpoint: str, access: Access) -> None:
+        """Raises EndpointFailed for an endpoint or a variable that can't be used."""
+        try:
+            self.settings = Settings(endpoint, {"environ": access.environ, "auto_create": False})
+        except ConfigError as error:
+            raise EndpointFailed(str(error)) from error
+        self.settings.keys = self.settings.keys or Keys("replay", "unchecked")
+        self._access = access
+
+    def encode(self, action: str, request: Mapping[str, Any]) -> bytes:
+        if not self._is_query(action):
+            return build_request(self.settings, action, encode_members(request))
+        service = "sns" if action in SNS_ACTIONS else "sqs"
+        headers = {"Host": self.settings.authority, "Content-Type": "application/x-www-form-urlencoded"}
+        return build_post(self.settings, service, headers, encode_form(action, request))
+
+    def decode(self, action: str, response: Response, texts: Sequence[str]) -> dict[str, Any]:
+        """Returns the members, of which `texts` must be texts. Raises CallFailed."""
+        try:
+            members = read_xml(response.body, action) if self._is_query(action) else _read_json(response.body or b"{}")
+        except (ValueError, LookupError, RecursionError, ElementTree.ParseError):
+            members = None
+        if isinstance(members, dict):
+            if response.status == 200 and all(isinstance(members.get(name), str) for name in texts):
+                return members
+            if response.status != 200 and (code := response.code or str(members.get("__type", ""))):
+                message = str(members.get("message") or members.get("Message") or "")
+                code = self._quote(code.rpartition("#")[2])
+                refusal = CallFailed(f"{response.status} {code}: {self._quote(message)}", code, response.status)
+                refusal.is_transient |= bool(_THROTTLED.search(code))
+                raise refusal
+        body = self._quote(response.body.decode(errors="replace")) or "no body"
+        raise NotSqs(f"it answers {action} with status {response.status} and {body}", status=response.status)
+
+    def _is_query(self, action: str) -> bool:
+        return self._access.is_query or action in SNS_ACTIONS
+
+    def _quote(self, text: str) -> str:
+        """A server's words as one short line, without the keys: Amazon's repeat the session token. A key as short as
+        "x" is replaced only as a word."""
+        for name in _SECRETS:
+            if value := self._access.environ.get(name):
+                text = re.sub(re.escape(value) if len(value) >= 8 else rf"\b{re.escape(value)}\b", f"${name}", text)
+        return "".join(sign if sign.isprintable() else "?" for sign in " ".join(text.split())[:_TEXT_MAX])
+
+
+def _read_json(body: bytes) -> Any:
+    try:
+        return msgspec.json.decode(body)
+    except ValueError:  # A lone surrogate is a changed message, and no broken response.
+        return json.loads(body)
+
+
+def build_create_request(name: str, visibility_s: int) -> dict[str, Any]:
+    """Builds the members of CreateQueue."""
+    fifo = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
+    return {"QueueName": name, "Attributes": {"VisibilityTimeout": str(visibility_s), **fifo}}
+
+
+def get_outcome(error: CallFailed) -> str:
+    """Returns the `Observation.outcome` of a call that has raised this."""
+    return "dropped" if isinstance(error, Dropped) else "unknown" if error.is_in_doubt or not error.status else "failed"
+
+
+def get_reason(error: Exception) -> str:
+    """Returns its text without the endpoint, and without the advice of `cqs.client` to start a server."""
+    if isinstance(error.__cause__, ConnectionRefusedError):
+        return "connection refused"
+    return re.sub(r"^no answer from \S+ ", "", str(error))
+
+
+def get_list(answer: dict[str, Any], name: str) -> list[dict[str, Any]]:
+    """Returns a member that lists messages, and may be missing. Raises NotSqs."""
+    found = answer.get(name) or []
+    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+        raise NotSqs(f"its {name} are no list of messages")
+    return found
+
+
+def to_text(value: object) -> str:
+    """Returns a text that Parquet can hold."""
+    return "" if not isinstance(value, str) else value if value.isascii() else value.encode(errors="replace").decode()
