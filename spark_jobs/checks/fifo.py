@@ -2,7 +2,8 @@
 
     order           nothing is delivered while an earlier message of the group is unfinished, unless one call delivers
                     both:     deliver 1 · deliver 2     wrong        deliver 1,2     right      deliver 1 · delete 1 · 2
-    one consumer    nothing is delivered while another call holds a message of the group
+    one consumer    nothing is delivered while another call holds a message of the group. As on Amazon SQS, a message
+                    whose own lease has ended may come again while later ones are still held
 
 Unfinished: sent, and not yet deleted (as far as is known), moved or expired. With differing clocks, a finish counts
 from `skew_ms` before its logged time, so on the timeline it may precede the delivery that it really followed by up to
@@ -66,6 +67,8 @@ class GroupChecker:
         self._unfinished: dict[int, str] = {}
         self._lowest: list[int] = []
         self._held: dict[int, tuple[int, str]] = {}
+        self._released: set[int] = set()
+        """The unfinished messages whose lease has ended."""
         self._sequences: dict[str, int] = {}
 
     def step(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
@@ -79,6 +82,7 @@ class GroupChecker:
             self._unfinished.pop(sequence, None)
             self._held.pop(sequence, None)
             self._sequences.pop(entry.address, None)
+            self._released.discard(sequence)
             self._finish(entry)
             return []
         if entry.event == EventName.HIDDEN.value:
@@ -87,6 +91,7 @@ class GroupChecker:
             return []
         self._begin(entry)
         wrong = self.check(entry)
+        self._released.discard(sequence)
         if self._is_finished(entry):
             self._unfinished.pop(sequence, None)
             self._sequences.pop(entry.address, None)
@@ -123,9 +128,10 @@ class GroupChecker:
         """Returns what is wrong with a delivery in the present state."""
         for sequence in [s for s, (until_ms, _) in self._held.items() if until_ms <= entry.time_ms]:
             del self._held[sequence]
+            self._released.add(sequence)
         others = (s for s, (_, call) in self._held.items() if call != entry.call and s != entry.sequence)
         holder = min(others, default=0)
-        if holder:
+        if holder and not (holder > entry.sequence and entry.sequence in self._released):
             return [(Kind.FIFO_TWO_CONSUMERS, holder)]
         earlier = self._lowest_outside(entry.call)
         return [(Kind.FIFO_ORDER, earlier)] if earlier < entry.sequence else []

@@ -87,13 +87,16 @@ def test_a_batch_that_its_consumer_returned_early_may_be_received_again() -> Non
     assert play.delivered(4, "b", 1, 2) == []
 
 
-def test_earlier_one_again_while_a_later_one_is_held_is_wrong() -> None:
+def test_earlier_one_again_while_a_later_one_is_held_is_wrong_until_its_own_lease_ends() -> None:
     play = Play()
-    play.sent(1, 1, 2)
-    play.delivered(2, "a", 1, 2)
-    play.hidden(3, 1, 3)
+    play.sent(1, 1, 2, 3)
+    play.delivered(2, "a", 1, 2, 3)
 
-    assert play.delivered(4, "b", 1) == [(Kind.FIFO_TWO_CONSUMERS, 2)]
+    assert play.delivered(3, "b", 1) == [(Kind.FIFO_TWO_CONSUMERS, 2)]
+    play.hidden(4, 1, 4)
+    play.hidden(4, 2, 4)
+    assert play.delivered(5, "c", 1) == []
+    assert play.delivered(6, "d", 2) == [(Kind.FIFO_TWO_CONSUMERS, 1)]
 
 
 def test_skipping_one_of_a_call_that_was_not_deleted_is_wrong() -> None:

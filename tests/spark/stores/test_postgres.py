@@ -205,5 +205,5 @@ def test_pair_is_audited_through_a_hand_over_and_a_kill(spark, host, tmp_path):
         a.stop()
 
     found = audit()
-    assert (found.verdict.state, list_findings(found)) == (State.UNPROVEN, [("lost", last)])
+    assert (found.verdict.state, list_findings(found)) == (State.VIOLATED, [("lost", last)]), "sent after the kill"
     assert [gap.kind for gap in found.integrity.gaps] == [GapKind.NO_END]
