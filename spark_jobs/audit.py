@@ -299,7 +299,7 @@ def _conclude(
     )
     if window:
         unread = [window.describe_unread(journal.unread)] if journal.unread else []
-        if rules.gone_before_ms:
+        if rules.gone_before_ms and not rules.queue_prefix:
             unread = [f"messages sent before {format_utc(rules.gone_before_ms)} had left the store, and were not read"]
         verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
     statement = build_statement(ledger, period, evidence, latest_ms, totals.of(Kind.LOST_TO_POP))

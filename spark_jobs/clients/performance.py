@@ -172,7 +172,11 @@ def measure_run(seen: DataFrame, unconsumed: Sequence[str] = ()) -> Performance:
         actions=aggregate(
             seen.where("position = 0 AND action != '' AND outcome NOT IN ('quit', 'dropped')"),
             ["action"],
-            *("count(*) AS calls", *_list_percentiles(took), "percentile_approx(lag_us / 1000, 0.99) AS lag_ms"),
+            *(
+                "count(*) AS calls",
+                *_list_percentiles(f"if(is_drain AND outcome = 'empty', 0, {took})"),
+                "percentile_approx(lag_us / 1000, 0.99) AS lag_ms",
+            ),
             *("count_if(is_drain) AS draining", f"count_if({is_failed} AND NOT is_drain) AS failed"),
         ),
     )

@@ -134,10 +134,17 @@ def mark_dead_letters(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
 
 
 def mark_expired(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
-    """Ends the messages whose retention ran out during the run, if they were received, or the recording left them
-    unread too. Of any other such message, `may_expire` says that clients can't tell whether it was lost."""
-    ends = aggregate(calls, ["uid"], "max(ended_us) DIV 1000 AS end_ms")
-    marked = lifecycles.join(ends, "uid").selectExpr("*", "(expires_ms <= end_ms) IS TRUE AS may_expire").drop("end_ms")
+    """A message `may_expire` if its retention ran out during the run, unless a long poll found its queue empty while it
+    should have been there. That proves nothing where groups can be held up, or receives went unanswered. Such a
+    message has ended if it was received, or the recording left it unread too. Of others, clients can't tell."""
+    queues = aggregate(calls, ["uid"], "max(ended_us) DIV 1000 AS end_ms", f"max({IS_UNANSWERED}) AS has_unanswered")
+    freed = aggregate(calls.where("index >= 0"), _MESSAGE, "max(ended_us + 1000 * hidden_ms) AS began_us")
+    polls = calls.where("outcome = 'empty' AND wait_ms > 0").select("uid", "began_us", "ended_us")
+    empty_ms = "min(ended_us) OVER (PARTITION BY uid ORDER BY began_us DESC) DIV 1000 AS empty_ms"
+    missed = union_all(freed, polls).selectExpr(*_MESSAGE, empty_ms)
+    is_missed = "(empty_ms < expires_ms AND tenant = '' AND NOT is_fifo AND NOT has_unanswered) IS TRUE"
+    marked = lifecycles.join(queues, "uid").join(missed, _MESSAGE, "left")
+    marked = marked.selectExpr(*lifecycles.columns, f"(expires_ms <= end_ms AND NOT {is_missed}) IS TRUE AS may_expire")
     is_expired = "fate = '' AND may_expire AND (is_unread OR deliveries > 0)"
     return marked.withColumn("fate", F.expr(f"IF({is_expired}, 'expired', fate)"))
 
@@ -207,8 +214,8 @@ def _add_places(table: pa.Table, kept: Sequence[str]) -> pa.Table:
 
 def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFrame, places: DataFrame) -> DataFrame:
     """As `spark_jobs.checks.fifo.select_timeline`, with times in µs, and the places in a group for sequence numbers.
-    Excluded are messages that were never received, deliveries after a delete, and those whose lease may have ended
-    before they arrived."""
+    Excluded are messages that were never received, deliveries after a delete, and responses whose leases may all have
+    ended before they arrived."""
     sent = lifecycles.selectExpr("address", f"'{EventName.SENT}' AS event", "sent_us AS time_ms")
     deleted = steps.where("event = 'delete'").selectExpr(
         "address", f"'{EventName.DELETED}' AS event", "began_us AS time_ms"
@@ -224,7 +231,9 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
             *("address", "event", "ended_us AS time_ms", "position AS receive_number"),
             *("concat(client, '/', began_us) AS call", "began_us + 1000 * hidden_ms AS until_ms"),
         )
-        .where("time_ms < until_ms")
+        .withColumn("is_in_time", F.expr("time_ms < max(until_ms) OVER (PARTITION BY call)"))
+        .where("is_in_time")
+        .withColumn("until_ms", F.expr("greatest(until_ms, time_ms + 1)"))
     )
     sequences = places.where("NOT is_whole").selectExpr("address", "sent + 1 AS sequence")
     messages = lifecycles.where("is_fifo").select(*QUEUE, "tenant", "run", "address").join(sequences, "address")

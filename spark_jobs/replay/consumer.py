@@ -36,7 +36,7 @@ _TIMER_MS = 2
 
 class Consumer:
     """Makes a task's receives from one queue. `empty_s` is when the latest one began that found nothing, and `found_s`
-    when the latest one ended that found something."""
+    when the latest one ended that found something. Until `unanswered_s`, one that failed may hide messages."""
 
     def __init__(self, name: str, queue: QueuePlan, caller: Caller) -> None:
         self.queue, self._name, self._caller, self._scheduler = queue, name, caller, caller.scheduler
@@ -44,8 +44,8 @@ class Consumer:
         self._lease_s = scale_lease_s(queue.lease_ms, self._speed)
         self._turn = asyncio.Lock() if queue.has_one_receiver else nullcontext()
         self._numbers, self._deliveries = count(), Counter[str]()
-        self.scheduled = self.pollers = 0
-        self.empty_s = self.found_s = 0.0
+        self.scheduled = self.pollers = self._missed = 0
+        self.empty_s = self.found_s = self.unanswered_s = 0.0
         self.is_polling = self.is_draining = self._is_last_drain = False
         self.may_drop_empty = True
         """Otherwise a receive that follows an empty one is not dropped: each would prolong the run by a timeout."""
@@ -79,16 +79,33 @@ class Consumer:
             self._add_poller()
 
     async def _repeat(self, call: ConsumerCall, due: Due) -> None:
-        """A failed receive is not tried again, since the next is on the schedule. One that got a FIFO group's next
-        message waits for it: that is free only once the last one's delete is done, which no schedule can foresee."""
+        """Makes a recorded receive. One that misses its messages is made up for when a full response shows a backlog.
+        One that got the next message of a group or tenant waits for it: that is free only once the last one's delete
+        is done, which no schedule can foresee."""
         wait_s = min(20, math.ceil(call.wait_ms / 1_000 / self._speed))
-        if self.queue.is_fifo and not call.is_empty:
+        if (self.queue.is_fifo or self.queue.is_pool) and not call.is_empty:
             wait_s = max(wait_s, WAIT_S)
-        with suppress(CallFailed):
-            async with self._turn:
-                is_behind = self.queue.has_one_receiver and self.scheduled > 1 and self.empty_s > self.found_s
-                self._steps.schedule(await self._receive(call.size, 0 if is_behind else wait_s, due))
+        found = await self._try_receive(call.size, wait_s, due)
+        self._missed = max(0, self._missed + (not call.is_empty) - bool(found))
+        while self._missed and found == call.size and self._scheduler.pending < HELD_MAX:
+            self._missed -= 1
+            if (found := await self._try_receive(call.size, min(wait_s, WAIT_S), None)) == 0:
+                self._missed = 0
+            self._missed += found is None
         self.scheduled -= 1
+
+    async def _try_receive(self, size: int, wait_s: int, due: Due | None) -> int | None:
+        """Returns the number of messages, whose steps it has scheduled; None if the call has failed."""
+        asked_s = self._scheduler.now_s()
+        async with self._turn:
+            if self.queue.has_one_receiver:  # Its wait for another receive is nobody's fault.
+                due = due and due._replace(time_s=due.time_s + self._scheduler.now_s() - asked_s)
+                wait_s = 0 if self.scheduled > 1 and self.empty_s > self.found_s else wait_s
+            try:
+                self._steps.schedule(held := await self._receive(size, wait_s, due))
+            except CallFailed:
+                return None
+        return len(held)
 
     def _add_poller(self) -> None:
         if self.pollers < (1 if self.queue.has_one_receiver else POLLERS_MAX):
@@ -166,7 +183,7 @@ class Consumer:
         except CallFailed as error:
             hidden_s = 0 if (outcome := get_outcome(error)) == "failed" else self._lease_s
             caller.observe(RECEIVE, began_us, [call | {"outcome": outcome, "hidden_ms": hidden_s * 1_000}])
-            caller.expect(hidden_s + wait_s)
+            self.unanswered_s = max(self.unanswered_s, self._scheduler.now_s() + hidden_s + wait_s)
             raise
         ended_us, read = now_us(), [self._read(message, named, call) for message in messages]
         caller.observe(RECEIVE, began_us, [seen for seen, _ in read] or [call | {"outcome": "empty"}], ended_us)

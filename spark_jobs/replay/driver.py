@@ -28,9 +28,9 @@ from spark_jobs.common.session import driver_address
 from spark_jobs.replay.client import Client
 from spark_jobs.replay.connections import Connections
 from spark_jobs.replay.generated import generate_calls, plan_workload
-from spark_jobs.replay.observations import OBSERVATION, Observation, to_batch
+from spark_jobs.replay.observations import OBSERVATION, Observation, compute_balance, to_batch
 from spark_jobs.replay.plan import CONSUMER_ACTIONS, Call, ConsumerCall, Replay
-from spark_jobs.replay.progress import Address, Coordinator, Status, await_start, claim_task, report_status
+from spark_jobs.replay.progress import BALANCE, Address, Coordinator, Status, await_start, claim_task, report_status
 from spark_jobs.replay.protocol import get_reason, read_access
 from spark_jobs.replay.resources import create_resources, may_change_visibility
 from spark_jobs.replay.task import Task
@@ -144,6 +144,7 @@ def run_task(played: Replay, task: int, tasks: int, calls: Calls, address: Addre
         if seen:
             results.put(seen)
             counts.update([f"{one.event} {one.outcome}" for one in seen])
+            counts[BALANCE] += compute_balance(seen)
         return await asyncio.to_thread(report_status, address, task, counts, is_busy, failure)
 
     async def play() -> None:

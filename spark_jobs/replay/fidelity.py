@@ -14,16 +14,16 @@ def compare_calls(run: Performance, recorded: Performance, plan: Plan) -> tuple[
     """Returns a sentence for each action whose count is off by more than the tolerance, and whether the load was the
     recorded one until the queues were drained."""
     sentences, is_same = [], True
-    for action in MESSAGE_ACTIONS if recorded.actions or not plan.causes else [RECEIVE]:  # 0.5.0 counted no others.
+    for action in MESSAGE_ACTIONS:
         made, wanted = run.counts.get(action, CallCount(0)), recorded.counts.get(action, CallCount(0)).calls
-        if _is_near(made.calls, wanted):
+        if action in plan.uncounted or _is_near(made.calls, wanted):
             continue
         added = {"came at the end, to empty the queues": made.draining, "failed": made.failed}
         reasons = [f"{count:,} {what}" for what, count in added.items() if count and made.calls > wanted]
         planned = made.calls - made.draining
         if not (reasons and (_is_near(planned, wanted) or _is_near(planned - made.failed, wanted))):
             is_same = False
-            reasons += plan.causes.get(action) or [_name_other_cause(action)]
+            reasons += plan.causes.get(action) or [_name_other_cause(action, is_more=planned > wanted)]
         sentences.append(f"{action}: {counted(made.calls, 'call')} for {wanted:,} recorded; {'; '.join(reasons)}.")
     return sentences, is_same
 
@@ -32,9 +32,9 @@ def _is_near(count: int, wanted: int) -> bool:
     return abs(count - wanted) <= TOLERANCE * wanted
 
 
-def _name_other_cause(action: str) -> str:
+def _name_other_cause(action: str, *, is_more: bool) -> str:
     if action.startswith(("Send", "Publish")):
-        return "full batches were split, or late repeats left out"
+        return "full batches were split" if is_more else "late repeats were left out"
     if action == RECEIVE:
-        return "too many were unanswered, so others were left out"
+        return "some missed their messages, and were repeated" if is_more else "some were left out while others waited"
     return "messages reached the consumers at other times, or not as often"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from zlib import crc32
 
 import msgspec
 import pyarrow as pa
@@ -70,6 +71,14 @@ OBSERVATION = to_spark(_SCHEMA)
 def to_batch(seen: Sequence[Observation]) -> pa.RecordBatch:
     """Converts at least one observation for Spark."""
     return pa.RecordBatch.from_arrays(list(zip(*map(msgspec.structs.astuple, seen), strict=True)), schema=_SCHEMA)
+
+
+def compute_balance(seen: Sequence[Observation]) -> int:
+    """Adds up a hash of each message that may have been sent, and subtracts that of each one deleted."""
+    sent = [one for one in seen if one.event == "send" and one.outcome != "failed"]
+    ended = [one for one in seen if one.event in ("delete", "drain") and one.outcome == "ok"]
+    plus, minus = (sum([crc32(f"{one.sender} {one.index}".encode()) ** 2 for one in some]) for some in (sent, ended))
+    return plus - minus
 
 
 def now_us() -> int:

@@ -138,6 +138,8 @@ class Plan:
     topics: dict[str, TopicPlan] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     causes: dict[str, list[str]] = field(default_factory=dict)
+    uncounted: Sequence[str] = ()
+    """The actions whose recorded number is unknown."""
     is_paced: bool = True
     has_serial_senders: bool = False
     """Each stream of calls is one client, which waits for an answer before it sends again."""

@@ -26,15 +26,19 @@ START_S, START_S_MAX = 0.5, 180.0
 """How long after the last task the schedule begins, and how long the first waits for that one."""
 _BYTES_MAX = 8_192
 _REASON_MAX = 400
+BALANCE = "balance"
+"""Among the counts of a task, its `spark_jobs.replay.observations.compute_balance`."""
 Address = tuple[str, int]
 
 
 class Status(NamedTuple):
-    """The state of a run: for how long no task has been busy, whether that was ever so, and why a task has given up."""
+    """The state of a run: for how long no task has been busy, whether that was ever so, why a task has given up, and
+    whether each send has had exactly one delete."""
 
     quiet_s: float = 0.0
     has_been_quiet: bool = False
     failure: str = ""
+    has_all_ended: bool = False
 
 
 def await_start(address: Address, task: int) -> float:
@@ -108,7 +112,7 @@ class Coordinator:
                 self._socket.sendto(json.dumps(self._answer(json.loads(datagram))).encode(), address)
                 if time.monotonic() - told_s >= EVERY_S:
                     totals = sorted(sum(self._counts.values(), Counter[str]()).items())
-                    if (text := "  ".join(f"{name} {count}" for name, count in totals)) != told:
+                    if (text := "  ".join(f"{name} {count}" for name, count in totals if name != BALANCE)) != told:
                         tell(text)
                     told, told_s = text, time.monotonic()
 
@@ -124,5 +128,6 @@ class Coordinator:
                 self._idle_s[task] = math.inf if is_busy else min(self._idle_s[task], now_s)
                 self._counts[task], self.failure = Counter(counts), self.failure or failure
                 self._has_been_quiet |= math.inf not in self._idle_s
-                return Status(max(0, now_s - max(self._idle_s)), self._has_been_quiet, self.failure)
+                has_all_ended = not sum(own[BALANCE] for own in self._counts.values())
+                return Status(max(0, now_s - max(self._idle_s)), self._has_been_quiet, self.failure, has_all_ended)
         return None

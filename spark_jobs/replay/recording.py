@@ -31,7 +31,7 @@ from spark_jobs.journal.pruning import TimeRange
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import IS_RECEIVE, TIME_MS, event_in, sent_at_ms
 from spark_jobs.replay import recorded_consumers
-from spark_jobs.replay.plan import Plan, QueuePlan, TopicPlan
+from spark_jobs.replay.plan import STEP_ACTIONS, Plan, QueuePlan, TopicPlan
 
 EVENTS_MAX = 2_000
 """Of one message, whose body has to hold them."""
@@ -125,6 +125,9 @@ def read_recording(
     spans = spans if speed and not is_prompt else rows["entries"]
     first_ms, last_ms = min(row["first_ms"] for row in spans), max(row["last_ms"] for row in spans)
     counts = recorded_consumers.plan_consumers(plan, rows, first_ms, last_ms, speed, is_prompt=is_prompt)
+    if not rows["consumers"] and (part.patterns or not rows["buckets"]):  # 0.6.0 counted calls only for all queues.
+        plan.uncounted = STEP_ACTIONS if rows["receives"] else ()
+        counts = Counter({action: calls for action, calls in counts.items() if action not in STEP_ACTIONS})
     counts.update({row["action"]: row["calls"] for row in rows["sends"]})
     schedule = recorded_consumers.schedule_calls(consumed, rows["consumers"], plan.queues, first_ms, speed)
     calls = union_all(_group_calls(entries, first_ms), schedule)
@@ -151,7 +154,8 @@ def _select_sends(events: DataFrame, alive: DataFrame) -> DataFrame:
 def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
     """No send of a FIFO group is earlier than its predecessor, whatever the clocks of the nodes that logged them."""
     later = event_in(EventName.HIDDEN, EventName.DELETED, EventName.MOVED)
-    order = f"{TIME_MS} AS logged_ms, NOT {IS_RECEIVE} AS is_later, number"
+    attempt = f"coalesce(nullif(receive_number, 0), {1 << 62}) AS attempt"
+    order = f"{TIME_MS} AS logged_ms, {attempt}, NOT {IS_RECEIVE} AS is_later, number"
     step = f"struct({order}, {_HELD_MS} AS time_ms, event, hidden_until_ms, receive_number)"
     histories = aggregate(
         events.where(f"{IS_RECEIVE} OR {later} OR {event_in(EventName.GIVEN_BACK)}"),

@@ -11,6 +11,8 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Coroutine
+from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 from spark_jobs.replay.observations import now_us
@@ -18,7 +20,7 @@ from spark_jobs.replay.observations import now_us
 BYTES_MAX, CALL_BYTES_MIN = 64 << 20, 64 << 10
 """The bound on a task's unanswered requests, and the least that one counts for, which bounds their connections."""
 SATURATED = 0.85
-"""The share of a core from which answers mostly wait for the loop, and not for the server."""
+"""The share of busy time from which answers mostly wait for the loop, and not for the server."""
 
 
 class Due(NamedTuple):
@@ -26,6 +28,13 @@ class Due(NamedTuple):
 
     time_s: float
     blocked_s: float = 0.0
+
+
+def measure_busy_s() -> float:
+    """Returns for how long this process has run, and, where Linux tells it, this thread has waited for a core."""
+    with suppress(OSError):
+        return time.process_time() + int(Path("/proc/thread-self/schedstat").read_text().split()[1]) / 1e9
+    return time.process_time()
 
 
 class Scheduler:
@@ -40,7 +49,7 @@ class Scheduler:
         self._error: BaseException | None = None
         self._is_closed = False
         self._free, self._waiting = BYTES_MAX, deque[tuple[int, asyncio.Future[None]]]()
-        self._sample, self._saturated_s = (self.now_s(), time.process_time()), 0.0
+        self._sample, self._saturated_s = (self.now_s(), measure_busy_s()), 0.0
 
     def start(self, job: Coroutine[object, None, object]) -> None:
         """Runs the job beside the others."""
@@ -81,7 +90,7 @@ class Scheduler:
             raise self._error
         began_s, used_s = self._sample
         if (passed_s := self.now_s() - began_s) >= 1:
-            self._sample = began_s + passed_s, time.process_time()
+            self._sample = began_s + passed_s, measure_busy_s()
             is_saturated = self._sample[1] - used_s > SATURATED * passed_s
             self._saturated_s = self._saturated_s + passed_s if is_saturated else 0.0
 

@@ -64,13 +64,13 @@ class Steps:
         return step
 
     def schedule(self, held: list[Held]) -> None:
-        """Takes each message's steps, one after another."""
+        """Takes each message's steps. None is due before the last one is answered."""
         actions = set()
         for one in held:
             if one.steps:
                 self._scheduler.pending += 1
                 actions.add(action := self._choose_action(one.steps[0]))
-                due_s = one.received_s + one.steps[0].after_ms / 1_000
+                due_s = max(one.received_s + one.steps[0].after_ms / 1_000, self._scheduler.now_s())
                 heapq.heappush(self._buckets[action].steps, (due_s, next(self._numbers), one))
         for action in actions:
             self._start_due(action)

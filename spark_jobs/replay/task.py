@@ -61,7 +61,7 @@ class Task:
                 await asyncio.sleep(LOOK_S)
                 self._scheduler.check()
                 seen, self._caller.seen = self._caller.seen, []
-                status = await report(seen, self._is_busy(), "")
+                status = await report(seen, self._is_busy(status), "")
         except EndpointFailed as error:
             failure = str(error)
         finally:
@@ -109,13 +109,17 @@ class Task:
             elif queue.is_scheduled and passed_ms > queue.drain_ms and not one.is_draining:
                 one.drain(is_last=False)
 
-    def _is_busy(self) -> bool:
+    def _is_busy(self, status: Status) -> bool:
+        if not status.has_all_ended and any(
+            self._scheduler.now_s() < one.unanswered_s for one in self._consumers.values()
+        ):
+            return True
         if self._feeders or self._scheduler.pending or self._scheduler.now_s() < self._caller.expected_s:
             return True
         return any(one.scheduled or (one.pollers and one.found_s > one.empty_s) for one in self._consumers.values())
 
     def _is_over(self, status: Status) -> bool:
-        if status.quiet_s <= self._replay.plan.idle_s or self._is_busy():
+        if status.quiet_s <= self._replay.plan.idle_s or self._is_busy(status):
             return False
         return all(self._is_found_empty(one, status) for one in self._consumers.values())
 

@@ -24,8 +24,9 @@ _COUNTS = {
     "publishes": "publishes",
 }
 _METHOD = (
-    "In a run, a latency counts from when the call was due, without the generator's own lag. A recording's errors and "
-    "latencies were measured inside the servers, for all queues, and rounded up."
+    "A run's clients measure from when the call was due, without the generator's own lag. A recording's errors and "
+    "latencies were measured inside the servers, for all queues, and rounded up. A red time is over twice that of "
+    "the compared run, or else of the recording, and 50 ms more."
 )
 _RECEIVES = "ReceiveMessage, with waits"
 Figures = dict[str, tuple[float | None, ...]]
@@ -91,8 +92,8 @@ def _read_run(figures: Mapping[str, Any] | None) -> Performance | None:
 
 def _list_totals(one: Performance) -> Figures:
     rates = {"messages a second": one.rate, "failed calls": one.errors, "largest backlog": one.backlog}
-    counts = {label: getattr(one, name) for label, name in _COUNTS.items()}
-    counts |= {f"{name} calls": one.counts[name].calls for name in MESSAGE_ACTIONS if name in one.counts}
+    counts = {name: one.counts[name].calls for name in MESSAGE_ACTIONS if name in one.counts}
+    counts |= {label: getattr(one, name) for label, name in _COUNTS.items()}
     return {label: (value,) for label, value in (rates | counts).items()}
 
 

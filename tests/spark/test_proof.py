@@ -102,4 +102,4 @@ def test_one_command_gives_the_table_of_the_cqs_paper(shared_session, tmp_path, 
         "(4)",
         "(5,252)",
     ]
-    assert all(row[9:] == ["0", "0"] and not any(cell.startswith("0 ") for cell in row[3:9]) for row in rows)
+    assert all(row[9:11] == ["0", "0"] and not any(cell.startswith("0 ") for cell in row[3:9]) for row in rows)

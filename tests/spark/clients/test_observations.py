@@ -141,6 +141,27 @@ def _(calls):
     calls.receive([0], 300 + LEASE_MS, client="other")
 
 
+@case("returned.fifo", {"duplicate": 1}, duplicates=1)
+def _(calls):
+    send_in_turn(calls, 2)
+    calls.add("r", "receive", "ok", 50, 100, **calls.name(0), md5="body", hidden_ms=5)
+    calls.add("r", "receive", "ok", 50, 100, **calls.name(1), md5="body", hidden_ms=LEASE_MS, position=1)
+    calls.receive([0], 110, client="other")
+    calls.add("r", "delete", "ok", 200, 201, **calls.name(1))
+
+
+@case("expired")
+def _(calls):
+    calls.add("s", "send", "ok", 0, 1, **calls.name(0), retention_ms=5_000, is_unread=True)
+    calls.add("r", "receive", "empty", 4_500, 5_500, wait_ms=1_000)
+
+
+@case("gone-before-it-could-expire", {"not received": 1}, loss_rate=1)
+def _(calls):
+    calls.add("s", "send", "ok", 0, 1, **calls.name(0), retention_ms=5_000, is_unread=True)
+    calls.add("r", "receive", "empty", 100, 1_100, wait_ms=1_000)
+
+
 @case("early", {"duplicate": 1, "hidden too short": 1}, duplicates=1)
 def _(calls):
     send_in_turn(calls, 1)
@@ -179,5 +200,5 @@ def test_findings_and_figures(audited, queue):
 def test_the_verdict_counts_a_changed_body_as_lost_and_tells_of_the_outage(audited):
     verdict = audited[0].verdict
 
-    assert (verdict.state, verdict.lost) == ("violated", 2)
+    assert (verdict.state, verdict.lost) == ("violated", 3)
     assert verdict.reasons[-1] == "1 duplicate came before the visibility timeout ended, around an outage"

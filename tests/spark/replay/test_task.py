@@ -40,7 +40,7 @@ class Bench:
         self.take_s = lambda action: 0.001
         self.hidden_s, self.deletes, self.answer = 0, True, None
         self.messages, self.requests, self.seen = {}, [], []
-        self.unanswered = self.most_unanswered = 0
+        self.unanswered = self.most_unanswered = self.balance = 0
         self.idle_s, self.status = math.inf, Status()
 
     @property
@@ -91,6 +91,8 @@ class Bench:
         self.seen += seen
         self.idle_s = math.inf if is_busy else min(self.idle_s, self.now_s)
         self.status = Status(max(0, self.now_s - self.idle_s), self.status.has_been_quiet or not is_busy, failure)
+        self.balance += observations.compute_balance(seen)
+        self.status = self.status._replace(has_all_ended=not self.balance)
         assert self.now_s < 1_000
         return self.status
 
@@ -119,7 +121,7 @@ class Bench:
 def bench(monkeypatch):
     with closing(VirtualLoop(random.Random(1))) as loop:
         monkeypatch.setattr(observations, "time", SimpleNamespace(time_ns=lambda: int((1_000 + loop.time()) * 1e9)))
-        monkeypatch.setattr(scheduler, "time", SimpleNamespace(process_time=lambda: 0))
+        monkeypatch.setattr(scheduler, "measure_busy_s", lambda: 0)
         yield Bench(loop)
 
 
@@ -165,7 +167,7 @@ def test_calls_that_are_lost_on_purpose_do_not_keep_a_receiver_for_ever(bench):
 
 
 def test_receiver_outlasts_an_outage_and_then_the_visibility_timeout(bench):
-    bench.fail = lambda _: 1 <= bench.now_s < PATIENCE_S and AWAY
+    bench.hidden_s, bench.fail = math.inf, lambda _: 1 <= bench.now_s < PATIENCE_S and AWAY
     bench.generate(LOAD)
 
     unanswered, last = [one for one in bench.seen if one.outcome == "unknown"][-1], bench.seen[-1]
@@ -279,6 +281,23 @@ def test_the_papers_receivers_poll_without_waiting_and_as_often_in_vain(bench, g
     assert {one["WaitTimeSeconds"] for action, one in bench.requests if action == RECEIVE} == {0}
 
 
+def test_receives_that_an_outage_has_cost_are_made_up_for(bench):
+    bench.fail = lambda action: action == RECEIVE and 2 < bench.now_s < 5 and AWAY
+    calls = [call for at in range(300) for call in (send(100 * at, at), ConsumerCall(100 * at + 50, "q", RECEIVE, 1))]
+
+    bench.repeat(calls, is_scheduled=True, drain_ms=30_000)
+
+    late = [one.index for one in bench.seen if one.event == "delete" and one.at_ms - 100 * one.index > 1_000_500]
+    assert 20 <= min(late) < max(late) < 50
+
+
+def test_an_unanswered_receive_is_not_waited_for_when_every_message_has_ended(bench):
+    bench.fail = lambda _: 1 < bench.now_s < 1.5 and AWAY
+    bench.generate(replace(LOAD, visibility_s=3_600))
+
+    assert "unknown" in bench.list_outcomes("receive") and bench.now_s < 10
+
+
 def split_delay_s(bench, event):
     """The most that the generator, and the server, are blamed for."""
     own = [one for one in bench.seen if one.event == event]
@@ -310,6 +329,23 @@ def test_a_delete_that_the_generator_begins_late_is_its_fault(bench):
     bench.repeat([send(0, 0, held_ms=1_000)])
 
     assert split_delay_s(bench, "delete") == pytest.approx((3, 0), abs=0.1)
+
+
+def test_a_delete_behind_a_slow_change_is_not_the_generators_fault(bench):
+    bench.take_s = lambda action: 2 if action == "ChangeMessageVisibility" else 0.001
+    events = [Event(0, "received", 5_000), Event(10, "hidden", 9_000), Event(20, "deleted", 0)]
+    bench.repeat([Call(0, [Entry(0, 200, [Copy("q", 0, events)])])])
+
+    assert (*split_delay_s(bench, "change"), *split_delay_s(bench, "delete")) == pytest.approx((0, 2, 0, 0), abs=0.1)
+
+
+def test_a_sender_without_a_core_does_not_blame_the_server(bench, monkeypatch):
+    monkeypatch.setattr(scheduler, "measure_busy_s", bench.loop.time)
+    bench.take_s = lambda _: 0.1
+    bench.generate(replace(LOAD, messages=100, send_rate=100))
+
+    generator_s, server_s = split_delay_s(bench, "send")
+    assert generator_s > 7 and server_s < 2
 
 
 def test_unanswered_sends_are_bounded_in_bytes_and_their_wait_is_the_servers(bench, monkeypatch):
