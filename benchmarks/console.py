@@ -92,7 +92,7 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
     backend, cache = backends.build_backend(config, clock), backends.CacheServers(config, clock, rng)
     store = backend.store
     await store.open()
-    await cache.start()
+    await cache.start(backend.store)
     try:
         people = await load_identities(config, backend, clock)
         lately = wiring.build_console_listeners(config, clock)

@@ -187,7 +187,7 @@ async def measure(flags: dict[str, object], options: argparse.Namespace) -> None
     store = backend.store
     journal = wiring.build_journal(config, clock)
     await store.open()
-    await cache.start()
+    await cache.start(backend.store)
     if journal is not None:
         await journal.open()
     people = await load_identities(config, backend, clock)

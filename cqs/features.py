@@ -68,6 +68,7 @@ ENCRYPTED_MESSAGES = Feature(
 )  # fmt: skip
 
 POLICY_CONDITIONS = Feature("policy conditions", "The conditions of this policy need", 1, False, ())
+SENTINELS = Feature("sentinels", "Sentinels need", 1, False, ())
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

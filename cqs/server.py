@@ -428,7 +428,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             return 0
         if backend.mark is not None:
             backend.mark.confirm(await store.secret())
-        await cache.start()
+        await cache.start(store)
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, backend, SystemClock())
         sealing = await open_sealing(config, backend, auth.accounts)

@@ -66,7 +66,7 @@ async def _open_engine(cache_name: str) -> AsyncIterator[tuple[Engine, backends.
         stack.push_async_callback(servers.close)
         await backend.store.open()
         stack.push_async_callback(backend.store.close)
-        await servers.start()
+        await servers.start(backend.store)
         yield await wiring.engine_of(config, backend, servers, clock, rng, None, ()), servers
 
 

@@ -18,7 +18,7 @@ from cqs.cache.router import Router
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.failover import filter_serving, find_unreaching
 from cqs.errors import InvalidParameterValue, StoreUnavailable, UnsupportedOperation
-from cqs.features import LIVE_SERVERS
+from cqs.features import LIVE_SERVERS, SENTINELS
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.util.aio import with_timeout
 
@@ -66,6 +66,8 @@ async def add_server(cluster: Cluster, address: str) -> None:
     """Returns when the server is in."""
     router = await _check_changeable(cluster)
     server = router.connector.parse(address)
+    if "+sentinel://" in server.url:
+        await cluster.require(SENTINELS)
 
     def list_as_out(servers: ServerList) -> ListedServer:
         if server.name in servers.listed:

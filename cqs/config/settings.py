@@ -10,7 +10,9 @@ from cqs.config.schema import Schema, Setting, setting, settings_of
 from cqs.limits import QUEUE_NAME
 from cqs.util.net import Network
 
-_REDIS = values.addresses(r"spawn|(redis|rediss|unix)://\S+", 'addresses such as "redis://127.0.0.1:6379", or "spawn"')
+_REDIS = values.addresses(
+    r"spawn|(rediss?(\+sentinel)?|unix)://\S+", 'addresses such as "redis://127.0.0.1:6379", or "spawn"'
+)
 _HOSTS = values.listed(
     r"[A-Za-z0-9._-]{1,253}|[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*",
     "host names or addresses, without a port (that is cassandra_port)",
@@ -59,7 +61,16 @@ class Backends:
         values.text(is_secret=True),
         "Password of the Redis servers that `cqs redis add` adds. Empty: that of the first server in `redis`.",
     )
+    redis_sentinel_password: str = setting(
+        "", values.text(is_secret=True), "Password of Sentinels that ask for one. Empty: the login of their master."
+    )
     redis_ca: str = setting("", values.path("file", "the path of a file"), "CA file for TLS to Redis.")
+    redis_tls_cert: str = setting(
+        "", values.path("file", "the path of a file"), "Client certificate chain for Redis (PEM file)."
+    )
+    redis_tls_key: str = setting(
+        "", values.path("file", "the path of a file"), "Unencrypted private key of redis_tls_cert (PEM file)."
+    )
     redis_memory: int = setting(
         512_000_000,
         values.size(0, 1_000_000_000_000),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from cqs.config.settings import Backends
@@ -24,6 +26,15 @@ def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
     if files:
         load_chain(context, *files, "cassandra_tls")
     return context
+
+
+def find_redis_certificate(wanted: Backends) -> Callable[[ssl.SSLContext], None] | None:
+    """Returns what loads the client certificate for Redis into a context; None without one. Raises ConfigError."""
+    if not (files := find_pair(wanted.redis_tls_cert, wanted.redis_tls_key, "redis_tls")):
+        return None
+    load = partial(load_chain, cert=files[0], key=files[1], prefix="redis_tls")
+    load(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    return load
 
 
 def find_pair(cert: str, key: str, prefix: str) -> tuple[Path, Path] | None:

@@ -25,6 +25,8 @@ _DURATION_UNITS = {"ms": 1, "s": 1_000, "": 1_000, "m": 60_000, "h": 3_600_000, 
 _WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9_.*?-]{1,80}")
 MASK = "********"
+_ITEM = re.compile(r"(?:\s*rediss?\+sentinel://[^/]*)?[^,]+")
+"""An item of a list. The commas between the hosts of Sentinels do not end one."""
 _PLACE = re.compile(
     r"((\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?)?(/[A-Za-z0-9._/-]*)?(\?db=[0-9]+)?(#[A-Za-z0-9._-]+)?"
 )
@@ -258,7 +260,7 @@ def without_login(url: str) -> str:
 
 def _list(pattern: re.Pattern[str], expects: str) -> Kind:
     def read(given: object) -> tuple[str, ...]:
-        parts = [part.strip() for part in given.split(",")] if isinstance(given, str) else given
+        parts = [part.strip() for part in _ITEM.findall(given)] if isinstance(given, str) else given
         if not isinstance(parts, list):
             raise ValueError
         chosen = tuple(part for part in parts if part != "")

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from cqs.cache.redis import replies, url
-from cqs.cache.redis.health import ProbeResult, Unfit, has_append_only_file, look
+from cqs.cache.redis.health import NO_EVICTION, ProbeResult, Unfit, has_append_only_file, look, read_memory_max
 from cqs.cache.redis.probe import FAILS
 from cqs.cache.redis.replies import ConnectionLost, in_words
+from cqs.cache.redis.sentinel import NO_MASTER
 from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cache.redis.url import Address
@@ -75,10 +77,12 @@ async def check_private_redis(clock: Clock) -> Finding:
 def _choose_servers(wanted: Backends, stored: ServerList | None) -> tuple[list[Address], list[Finding]]:
     """The servers that a node may connect to, and a finding for each configured one that it will not."""
     places = [place for place in wanted.redis if place != "spawn"]
-    configured = [url.parse(place, ca_file=wanted.redis_ca or None) for place in places]
+    if not places:
+        return [], []
+    connector = build_connector(replace(wanted, redis=tuple(places)), None, random.Random())
+    configured = connector.addresses
     if stored is None:
         return configured, []
-    connector = build_connector(replace(wanted, redis=tuple(places)), None, random.Random())
     listed = [connector.resolve(server) for server in stored.listed.values()]
     unlisted = [address for address in configured if url.server_name(address) not in stored.listed]
     if stored.configuration != build_configured(wanted.redis_list_version, connector.urls).configuration:
@@ -92,6 +96,7 @@ _TO_DO = (
     (replies.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
     (replies.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
     (replies.TOO_LITTLE, _ALLOW),
+    (NO_MASTER, "start the Sentinels, or correct their addresses, the master's name or redis_sentinel_password"),
     (FAILS, f"undo what makes it refuse; if that is a permission, {_ALLOW}"),
 )
 
@@ -105,6 +110,9 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
             return error(part, reason, to_do)
     if isinstance(failure, ConnectionLost):
         reason = f"can't be reached: {reason}"
+    if address.tls and re.search("(?i)ssl|certificate|closed|reset|broken pipe", reason):
+        to_do = "set redis_tls_cert and redis_tls_key if it wants a client certificate, and redis_ca to its authority"
+        return error(part, f"it {reason}", to_do)
     if reason.startswith("can't be reached"):
         return error(
             part, f"it {reason}", "start it, or correct its address; check the network between it and this machine"
@@ -136,7 +144,9 @@ def _persistence(part: str, found: ProbeResult) -> Iterator[Finding]:
 
 
 def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[Finding]:
-    limit = int(info.get("maxmemory", 0))
+    if "maxmemory_policy" not in info:
+        yield warning(part, "it does not tell whether it evicts keys", NO_EVICTION)
+    limit = read_memory_max(info)
     room = limit or int(info.get("total_system_memory", 0))
     if room and budget_bytes > room * MEMORY_PART:
         yield warning(

@@ -14,8 +14,9 @@ import random
 import socket
 from collections.abc import Callable
 from dataclasses import replace
+from hashlib import blake2b
 from importlib import import_module
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 import structlog
 
@@ -36,6 +37,7 @@ from cqs.runtime.sockets import advertised_url
 from cqs.sharding.server_list import build_configured
 from cqs.store.backend import Backend
 from cqs.store.coordination import Node
+from cqs.store.interface import Store
 
 if TYPE_CHECKING:
     from cqs.cache.redis.connector import RedisConnector
@@ -92,12 +94,21 @@ class CacheServers:
             RoutedCache(self.router) if self.router else MemoryCache(clock, rng, config.storage.body_memory)
         )
 
-    async def start(self) -> None:
+    async def start(self, store: Store) -> None:
         """Connects. An unreachable server is retried in the background; its queues are served from the store
-        meanwhile."""
-        if self.router is not None:
-            await self.router.start()
-        for server, report in (await self.reports()).items():
+        meanwhile. Raises CannotStart if every server is set up in a way that no wait will mend."""
+        if self.router is None:
+            return
+        from cqs.cache.redis.health import is_misconfigured
+
+        connector = cast("RedisConnector", self.router.connector)
+        connector.installation = blake2b(await store.secret(), digest_size=8, person=b"redis").hexdigest().encode()
+        await self.router.start()
+        reports = await self.reports()
+        if all(any(map(is_misconfigured, report.problems)) for report in reports.values()):
+            server, report = next(iter(reports.items()))
+            raise CannotStart(f"Redis {server}: {report.problems[0]}")
+        for server, report in reports.items():
             for problem in report.problems:
                 _log.warning("redis_not_in_order", server=server, problem=problem)
 
@@ -196,6 +207,7 @@ def build_connector(
     """Raises CannotStart if the client is not installed, ConfigError."""
     check_client()
     from cqs.cache.redis.connector import RedisConnector
+    from cqs.config.tls_files import find_redis_certificate
 
     return RedisConnector(
         _resolve_urls(wanted, spawned),
@@ -204,6 +216,8 @@ def build_connector(
         ca_file=wanted.redis_ca,
         budget_bytes=wanted.redis_memory,
         is_open=is_open,
+        sentinel_password=wanted.redis_sentinel_password,
+        load_certificate=find_redis_certificate(wanted),
     )
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
@@ -57,12 +59,9 @@ def test_redis_that_is_not_there_costs_nothing_but_speed(tmp_path: Path) -> None
         (["--requirepass", "hush"], ":not-hush@", ": the user or password is wrong"),
         (["--requirepass", "hush"], "", ": it requires a password and none is given"),
         (["--replicaof", "127.0.0.1", "1"], "", ": it is a replica"),
-        (["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"], "", "maxmemory-policy is allkeys-lru"),
-        (["--save", "60 1"], "", "it saves to disk"),
-        (["--appendonly", "yes"], "", "it writes an append-only file"),
         (["--user", "cqs", "on", ">hush", "~*", "+@all", "resetchannels"], "cqs:hush@", ": it refuses pub/sub"),
     ],
-    ids=["wrong password", "no password", "replica", "evicts", "saves", "appends", "no channels"],
+    ids=["wrong password", "no password", "replica", "no channels"],
 )
 def test_redis_that_is_not_in_order_is_told_and_served_without(
     tmp_path: Path, options: list[str], login: str, words: str
@@ -133,3 +132,15 @@ def test_fewer_open_files_than_connections(tmp_path: Path) -> None:
     finally:
         process.kill()
         process.communicate()
+
+
+@needs("redis-server")
+def test_two_servers_with_stores_of_their_own_have_their_own_timers_in_one_redis(tmp_path):
+    with RedisProcess() as shared, redis.Redis(unix_socket_path=shared.path) as admin, ExitStack() as stack:
+        for name in "ab":
+            server = stack.enter_context(serving("--data-dir", str(tmp_path / name), "--redis", shared.url))
+            url = server.call("CreateQueue", QueueName="later")["QueueUrl"]
+            server.call("SendMessage", QueueUrl=url, MessageBody="x", DelaySeconds=900)
+            server.call("ReceiveMessage", QueueUrl=url)
+
+        wait_until(lambda: [admin.zcard(key) for key in admin.keys("cqs:vesting*")] == [1, 1])

@@ -14,8 +14,9 @@ import redis
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.integration.doctor_case import doctor
-from tests.integration.process import serving
+from tests.integration.process import refused, serving
 from tests.needs import needs
+from tests.s3_server import write_certificates
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, needs("redis-server")]
@@ -51,11 +52,10 @@ def without_scripts(_: Path) -> Iterator[str]:
 @pytest.mark.parametrize(
     ("start", "words"),
     [
-        (in_cluster_mode, "it runs in cluster mode"),
         (as_sentinel, "it is a Sentinel"),
         (without_scripts, "the user lacks permissions"),
     ],
-    ids=["cluster mode", "Sentinel", "no scripts"],
+    ids=["Sentinel", "no scripts"],
 )
 def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str) -> None:
     with start(tmp_path) as url:
@@ -74,3 +74,43 @@ def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str
     assert [line["reason"] for line in server.lines if line["event"] == "trouble"] == [trouble]
     assert "cqs_cache_servers_in_trouble 1.0" in metrics
     assert f'cqs_trouble{{reason="{trouble}"}} 1.0' in metrics
+
+
+@contextmanager
+def evicting(_):
+    with RedisProcess("--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru") as process:
+        yield process.url
+
+
+@pytest.mark.parametrize(
+    ("start", "words"), [(in_cluster_mode, "cluster mode disabled"), (evicting, "parameter group")]
+)
+def test_a_node_starts_only_if_one_server_can_ever_serve(tmp_path, start, words):
+    with start(tmp_path) as url, RedisProcess() as other:
+        flags = "--data-dir", str(tmp_path / "data"), "--redis", url
+        code, told = refused("--port", "0", *flags)
+        with serving(*flags, "--redis", other.url) as server:
+            assert json.loads(server.get("/ready")[1])["status"] == "degraded"
+
+    assert code == 1 and words in told and "CONFIG SET" not in told
+
+
+@needs("openssl")
+def test_stock_tls_and_snapshots_are_served_with_a_client_certificate(tmp_path):
+    write_certificates(tmp_path)
+    (port,), (cert, key, ca) = (
+        free_ports(["127.0.0.1"], 1),
+        (tmp_path / one for one in ("public.crt", "private.key", "ca.pem")),
+    )
+    key.chmod(0o600)
+    options = f"--tls-port {port} --bind 127.0.0.1 --tls-cert-file {cert} --tls-key-file {key} --tls-ca-cert-file {ca}"
+    flags = f"--data-dir {tmp_path}/data --redis rediss://127.0.0.1:{port} --redis-ca {ca}".split()
+    with RedisProcess(*options.split(), "--save", "3600 1"):
+        assert "redis_tls_cert" in str(doctor(*flags))
+        flags += "--redis-tls-cert", str(cert), "--redis-tls-key", str(key)
+        assert doctor(*flags).about("redis") == [("warning", 'it saves to disk (save "3600 1")')]
+        with serving(*flags) as server:
+            assert "degraded" not in server.get("/ready")[1]
+            url = server.call("CreateQueue", QueueName="q.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
+            server.call("SendMessage", QueueUrl=url, MessageBody="x", MessageGroupId="g", MessageDeduplicationId="1")
+            server.consume(url, 1)

@@ -33,6 +33,7 @@ from cqs.cache.redis.replies import (
     unasked,
 )
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.sentinel import find_master
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import with_timeout
@@ -58,7 +59,8 @@ class Connection:
         timeout_s: float = 1.0,
         on_push: Callable[[list[bytes]], None] | None = None,
     ) -> None:
-        self.address = address
+        self.address = self._target = address
+        """The target is the master that the address's Sentinels named last, if it has any."""
         self._rng = rng
         self._on_ready = on_ready
         self._timeout_s = timeout_s
@@ -209,7 +211,9 @@ class Connection:
         while not self._is_closed:
             self._lost.clear()
             try:
-                addresses = () if self.address.path else await RESOLVER.resolve(self.address.host)
+                if self.address.sentinels:
+                    await self._find_master()
+                addresses = () if self._target.path else await RESOLVER.resolve(self._target.host)
                 async with asyncio.timeout(self._timeout_s * 3):
                     await self._connect(addresses)
                 pause_s = RECONNECT_MIN_S
@@ -218,14 +222,24 @@ class Connection:
             except Exception as error:  # Even a bug, for example in a greeting, must not end the retries.
                 is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
                 reason = in_words(error, self.address) or "timeout while connecting"
-                stale = "" if is_refused else RESOLVER.explain_stale(self.address.host)
+                stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
                 self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
             first.set()
             await asyncio.sleep(self._rng.random() * pause_s)
             pause_s = min(pause_s * 2, RECONNECT_MAX_S)
 
+    async def _find_master(self) -> None:
+        """While no Sentinel answers, the last master is tried: the greeting refuses it if it is one no longer."""
+        try:
+            self._target = await find_master(
+                self.address, lambda one: Connection(one, self._rng, None, self._timeout_s)
+            )
+        except CacheUnavailable:
+            if self._target.sentinels:
+                raise
+
     async def _connect(self, addresses: Sequence[str]) -> None:
-        loop, where = self._loop, self.address
+        loop, where = self._loop, self._target
         if where.path:
             await loop.create_unix_connection(lambda: _Wire(self), where.path)
         else:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from ssl import SSLContext
 
 import msgspec
 
@@ -36,11 +37,17 @@ class RedisConnector:
         ca_file: str,
         budget_bytes: int,
         is_open: bool = False,
+        sentinel_password: str = "",
+        load_certificate: Callable[[SSLContext], None] | None = None,
     ) -> None:
         self._rng = rng
         self._ca_file = ca_file or None
         self._budget_bytes = budget_bytes
-        addresses = [url.parse(one, ca_file=self._ca_file) for one in configured]
+        self._sentinel_password, self._load_certificate = sentinel_password, load_certificate
+        self._is_open = is_open
+        self.installation = b""
+        """The same on all nodes with one store. It is set before any server is started."""
+        self.addresses = addresses = [self._read(one) for one in configured]
         self._configured = {url.server_name(address): address for address in addresses}
         self._first, self._password = addresses[0], password
         self._is_secret_exposed = is_open and not password and any(address.password for address in addresses)
@@ -66,6 +73,8 @@ class RedisConnector:
                 'With auth = "open", any caller could make the nodes send their Redis password to a server of its own. '
                 "Use signed requests, or set redis_password on all nodes."
             )
+        if parsed.sentinels and self._is_open and self._sentinel_password:
+            raise InvalidParameterValue('With auth = "open", any caller could learn redis_sentinel_password this way.')
         if not (parsed.tls or parsed.path) and any(address.tls for address in self._configured.values()):
             raise InvalidParameterValue("The configured Redis servers use TLS, so this one must too: write rediss://.")
         return ListedServer(name=url.server_name(parsed), url=url.format_public(parsed), is_added=True)
@@ -76,11 +85,22 @@ class RedisConnector:
         if own is not None and not server.is_added:
             return own
         login = own or self._first
-        address = url.parse(server.url, ca_file=self._ca_file)
-        return replace(address, username=login.username, password=self._password or login.password)
+        return replace(self._read(server.url), username=login.username, password=self._password or login.password)
+
+    def _read(self, text: str) -> Address:
+        address = url.parse(text, ca_file=self._ca_file)
+        if address.tls and self._load_certificate:
+            self._load_certificate(address.tls)
+        return replace(address, sentinel_password=self._sentinel_password)
 
     def connect(self, server: ListedServer, holds: Callable[[Shard], bool]) -> RedisCacheServer:
-        link = RedisServer(self.resolve(server), Breaker(self._rng), self._rng, self._budget_bytes)
+        link = RedisServer(
+            self.resolve(server),
+            Breaker(self._rng),
+            self._rng,
+            self._budget_bytes,
+            get_installation=lambda: self.installation,
+        )
         cache = RedisCache(link, self._rng)
         return RedisCacheServer(link, cache, RedisWakeups(cache.scripts, link.address, holds, self._rng))
 

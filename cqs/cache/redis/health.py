@@ -20,7 +20,7 @@ from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.probe import probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, Reply, in_words
 from cqs.cache.redis.subscriber import subscribe
-from cqs.cache.redis.url import Address
+from cqs.cache.redis.url import SENTINEL_FORM, Address
 from cqs.clock import Clock
 from cqs.errors import CacheUnavailable
 
@@ -28,6 +28,15 @@ VERSION_MIN = (6, 2)
 RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
 PROBE_S_MAX = 5.0
+_CLUSTERED, _EVICTS = "it runs in cluster mode", "so it may evict messages"
+NO_EVICTION = (
+    "set maxmemory-policy to noeviction: in redis.conf, ElastiCache's parameter group, Memorystore's Redis "
+    "configuration, Azure's advanced settings or Redis Cloud's data eviction policy"
+)
+_NO_CLUSTER = (
+    "use separate servers, since CQS spreads the queues itself: cluster-enabled no, ElastiCache with cluster mode "
+    "disabled, or Memorystore or Azure without clustering"
+)
 
 
 class Unfit(CacheUnavailable):
@@ -60,9 +69,9 @@ def check_fit(fields: dict[str, str]) -> None:
     """Raises Unfit if the server may not be used, and CacheUnavailable if it is no Redis."""
     version, mode = require_field(fields, "redis_version"), fields.get("redis_mode", fields.get("server_mode"))
     if mode == "sentinel":
-        raise Unfit("it is a Sentinel, which holds no data", "give the addresses of Redis servers: CQS fails over")
+        raise Unfit("it is a Sentinel, which holds no data", f"write {SENTINEL_FORM}")
     if mode == "cluster" or fields.get("cluster_enabled") == "1":
-        raise Unfit("it runs in cluster mode", "use separate servers (cluster-enabled no): CQS spreads the queues")
+        raise Unfit(_CLUSTERED, _NO_CLUSTER)
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
         raise Unfit(f"it is Redis {version}", "use 6.2 or newer, or Valkey")
     if require_field(fields, "role") != "master":
@@ -70,14 +79,29 @@ def check_fit(fields: dict[str, str]) -> None:
             "it is a replica, and writes not yet replicated would be lost silently",
             "give the address of its master, or run REPLICAOF NO ONE on it",
         )
-    policy = require_field(fields, "maxmemory_policy")
-    if require_field(fields, "maxmemory") != "0" and policy != "noeviction":
-        raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages", "CONFIG SET maxmemory-policy noeviction")
+    policy = fields.get("maxmemory_policy", "noeviction")
+    if fields.get("maxmemory") != "0" and policy != "noeviction":
+        raise Unfit(f"maxmemory-policy is {policy}, {_EVICTS}", NO_EVICTION)
+
+
+def is_misconfigured(problem: str) -> bool:
+    """Whether this problem of a server's report lasts until an operator changes the server's settings."""
+    return _CLUSTERED in problem or _EVICTS in problem
+
+
+def read_memory_max(fields: Mapping[str, str]) -> int:
+    """Returns maxmemory; 0 if there is none, or the provider hides it."""
+    return int(fields.get("maxmemory", 0))
+
+
+def read_origin(fields: Mapping[str, str]) -> str:
+    """Returns a text that changes when the server has restarted, has been a replica, or has evicted a key."""
+    return " ".join(fields.get(name, "") for name in ("run_id", "master_replid", "evicted_keys"))
 
 
 def why_full(fields: dict[str, str]) -> str:
     """Why new messages are kept only in the store, in words; "" = the cache takes them."""
-    memory_max, used = int(require_field(fields, "maxmemory")), int(require_field(fields, "used_memory"))
+    memory_max, used = read_memory_max(fields), int(require_field(fields, "used_memory"))
     if not memory_max or used < memory_max:
         return ""
     return (
@@ -87,7 +111,7 @@ def why_full(fields: dict[str, str]) -> str:
 
 def is_short(fields: dict[str, str]) -> bool:
     """Whether the server is full, or will be soon."""
-    memory_max = int(require_field(fields, "maxmemory"))
+    memory_max = read_memory_max(fields)
     return 0 < SHORT_SHARE * memory_max <= int(require_field(fields, "used_memory"))
 
 
@@ -105,14 +129,6 @@ async def read_save_points(send: Send) -> str | None:
 
 def has_append_only_file(fields: Mapping[str, str]) -> bool:
     return fields.get("aof_enabled") == "1"
-
-
-async def disk_warnings(send: Send) -> list[str]:
-    """Warnings about the cost of writing to disk, in words."""
-    found = ['it saves to disk, which only costs time; set save ""'] if await read_save_points(send) else []
-    if has_append_only_file(parse_info(await send(b"INFO", b"persistence"))):
-        found.append("it writes an append-only file, which only costs time; set appendonly no")
-    return found
 
 
 def count_keys(fields: dict[str, str], database: int) -> int:

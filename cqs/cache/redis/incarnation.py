@@ -13,6 +13,11 @@ nothing meanwhile, so it does not restore a mark, and trusts a stored one only i
     A  suspended ────────────────► resumes before B is back
     B  served ───► served ───────────────────────────► is back
 
+A server can also get other data while it keeps its run id, and no node sees another. So the mark is stored with the
+origin of the data (`read_origin`), and the first node that finds another origin makes a new mark:
+
+    R1, master ──► replica of R2, which lagged: older data, with R1's mark ──► master: another replication id
+
 An incarnation is a run id plus a mark. As long as a server has never been out of sight it is the run id alone, as older
 nodes compute it.
 """
@@ -50,12 +55,17 @@ end
 if not mark or mark == ARGV[2] then
   mark = ARGV[1]
 end
+local origin = redis.call('GET', KEYS[2]) or ARGV[6]
+if origin ~= '' and origin ~= ARGV[5] then
+  mark = ARGV[7]
+end
 if mark == known then
   redis.call('PEXPIRE', KEYS[1], ARGV[3])
 else
   redis.call('DEL', KEYS[1])
   redis.call('SET', KEYS[1], mark, 'PX', ARGV[3])
 end
+redis.call('SET', KEYS[2], ARGV[5], 'PX', ARGV[3])
 return mark
 """
 )
@@ -69,7 +79,7 @@ class Incarnation:
         self._now_s = now_s
         self._ticked_s = now_s()
         self._has_stood_still = False
-        self._run_id, self._mark = "", _UNMARKED
+        self._run_id, self._origin, self._mark = "", "", _UNMARKED
         self._left: dict[str, str] = {}
         """The marks of the run ids this node has left for others."""
 
@@ -82,7 +92,7 @@ class Incarnation:
         self._has_stood_still |= now_s - self._ticked_s >= STILL_S
         self._ticked_s = now_s
 
-    async def look(self, send: Send, run_id: str) -> bytes:
+    async def look(self, send: Send, run_id: str, origin: str) -> bytes:
         """The name of the current incarnation of the server with this run id, from now on the same for all nodes that
         look. Raises CacheUnavailable."""
         self.tick()
@@ -90,12 +100,13 @@ class Incarnation:
         is_doubtful = self._has_stood_still
         mark = self._mark if run_id == self._run_id and not is_doubtful else self.new_mark()
         ttl_min = KEPT_MS - SEEN_MS if is_doubtful else 0
-        words = (keys.LIFE, mark, left, KEPT_MS, ttl_min)
-        answer = await send(b"EVAL", _LOOK.text, 1, *words)
+        last_origin = self._origin if run_id == self._run_id else ""
+        words = (keys.LIFE, keys.ORIGIN, mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark())
+        answer = await send(b"EVAL", _LOOK.text, 2, *words)
         self._has_stood_still &= not is_doubtful
         if self._run_id and run_id != self._run_id:
             self._leave()
-        self._run_id, self._mark = run_id, cast(bytes, answer).decode()
+        self._run_id, self._origin, self._mark = run_id, origin, cast(bytes, answer).decode()
         self._left.pop(run_id, None)
         if self._mark == _UNMARKED:
             return run_id[:RUN_ID_LENGTH].encode()

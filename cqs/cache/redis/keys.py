@@ -1,7 +1,8 @@
 """All Redis keys, in one place. `scripts/common.lua` and the files that it names describe their contents.
 
     cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
-    cqs:vesting   cqs:number   cqs:life             one of each per server; older versions also keep cqs:servers*
+    cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
+    cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
 
 Scripts get the shard's `state` key and derive the others from it. Redis Cluster is out of scope: the vesting index is
 one key for all shards of a server. Every key has an expiry.
@@ -22,7 +23,9 @@ SHARD_KEYS = (
 VESTING = b"cqs:vesting"
 NUMBER = b"cqs:number"
 LIFE = b"cqs:life"
-SERVER_KEYS = (VESTING, NUMBER, LIFE)
+ORIGIN = b"cqs:origin"
+OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
+SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER)
 """One of each per server."""
 NEWS = b"cqs:news"
 """Channel that every node hears: `filled <shard>`, `ended <queue uid>`."""

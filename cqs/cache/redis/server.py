@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from time import monotonic
 
 import msgspec
@@ -32,9 +32,10 @@ from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.health import (
     check_fit,
     count_keys,
-    disk_warnings,
     is_short,
     parse_info,
+    read_memory_max,
+    read_origin,
     read_run_id,
     require_field,
     why_full,
@@ -44,6 +45,7 @@ from cqs.cache.redis.keys import LIFE
 from cqs.cache.redis.probe import probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, in_words
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.sharing import claim_index
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
@@ -67,6 +69,7 @@ class RedisServer:
         budget_bytes: int,
         timeout_s: float = 1.0,
         look_s: float = LOOK_S,
+        get_installation: Callable[[], bytes] = bytes,
     ) -> None:
         self.address = address
         self.link = Connection(address, rng, self._greet, timeout_s)
@@ -78,6 +81,7 @@ class RedisServer:
         """The same for newer nodes: another process is reconnected, once."""
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
+        self._get_installation, self._guest_index = get_installation, b""
         self._gate = gate
         self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
@@ -87,7 +91,6 @@ class RedisServer:
         self._full, self._is_short = "", False
         self._memory_ratio = 0.0
         self._losses = 0
-        self._warnings: list[str] = []
 
     @property
     def run_id(self) -> bytes:
@@ -120,6 +123,8 @@ class RedisServer:
         await self.link.close()
 
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
+        if self._guest_index:
+            keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
         gate = self._gate
         if self.required and self._is_elsewhere:
             raise CacheUnavailable(f"Redis {self.address}: {_ELSEWHERE}")
@@ -181,7 +186,7 @@ class RedisServer:
             check_fit(fields)
             self._note_memory(fields)
             return msgspec.structs.replace(
-                self._report(*self._warnings),
+                self._report(),
                 version=fields.get("redis_version", ""),
                 used_bytes=self._used_bytes,
                 keys=count_keys(fields, self.address.database),
@@ -231,14 +236,16 @@ class RedisServer:
         check_fit(fields)
         self._note_memory(fields)
         process = read_run_id(fields)
-        self._run_id = await self._life.look(send, process)
+        self._run_id = await self._life.look(send, process, read_origin(fields))
         await self._check_process(send, process)
+        if installation := self._get_installation():
+            self._guest_index = await claim_index(send, installation, self._guest_index)
         if self._proven != process and await probe_scripts(send):
             self._proven = process
 
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
-        self._memory_max, self._new_entries = int(require_field(fields, "maxmemory")), 0
+        self._memory_max, self._new_entries = read_memory_max(fields), 0
         self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self._memory_max) or self._budget_bytes)
         self._full, self._is_short = why_full(fields), is_short(fields)
         limit = self._memory_max or int(fields.get("total_system_memory", 0))
@@ -257,7 +264,6 @@ class RedisServer:
     async def _greet(self, send: Send) -> None:
         """Raises CacheUnavailable when the server is unhealthy, so that the connection is not used."""
         await self._examine(send)
-        self._warnings = await disk_warnings(send)
 
 
 def _now_ms() -> float:

@@ -2,8 +2,9 @@
 
     redis://[user:password@]host[:port][/database]
     unix://[user:password@]/path/to/socket[?db=number]
+    redis+sentinel://[user:password@]host[:port][,host[:port]…]/master[/database]
 
-`rediss://` is the first form over TLS. Nodes must agree on the servers, which they identify by address; if nodes reach
+With `rediss`, it uses TLS. Nodes must agree on the servers, which they identify by address; if nodes reach
 a server under different addresses, `#name` at the end identifies it.
 
 `redis.connection.parse_url` is not used: it drops `#name`, and silently accepts what must be rejected with a message,
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 import re
 import ssl
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from cqs.errors import ConfigError
@@ -22,7 +23,8 @@ from cqs.errors import ConfigError
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """`path` = a unix socket. `name` = what all nodes call it."""
+    """`path` = a unix socket. `name` = what all nodes call it. With `sentinels`, the server is the master that they
+    know as `service`, and `host` and `port` are those of the first of them."""
 
     host: str = "127.0.0.1"
     port: int = 6379
@@ -32,18 +34,25 @@ class Address:
     database: int = 0
     tls: ssl.SSLContext | None = None
     name: str = ""
+    sentinels: tuple[tuple[str, int], ...] = ()
+    service: str = ""
+    sentinel_password: str = ""
 
     def __str__(self) -> str:
-        return self.path or f"{self.host}:{self.port}"
+        return self.path or f"{self.host}:{self.port}" + f"/{self.service}" * bool(self.sentinels)
 
 
-_FORMS = "redis://[user:password@]host[:port][/database], rediss://… or unix:///path"
-_PORT = 6379
+_FORMS = "redis://[user:password@]host[:port][/database], rediss://…, redis+sentinel://… or unix:///path"
+SENTINEL_FORM = "redis+sentinel://[user:password@]host[:port][,host[:port]]/master[/database]"
+_OF_SENTINELS = re.compile(r"(rediss?)\+sentinel://([^/]*@)?([^/?#]+)/([^/?#]+)(.*)")
+_PORT, _SENTINEL_PORT = 6379, 26379
 
 
 def parse(url: str, *, ca_file: str | None = None) -> Address:
     """Parses a URL. The certificate of a `rediss` server must be signed by the system's authorities, or by those in
     `ca_file`. Raises ConfigError, which never shows the password."""
+    if url.partition("://")[0].endswith("+sentinel"):
+        return _parse_sentinels(url, ca_file)
     try:
         parts = urlsplit(url)
     except ValueError as error:
@@ -77,21 +86,31 @@ def parse(url: str, *, ca_file: str | None = None) -> Address:
     )
 
 
+def _parse_sentinels(url: str, ca_file: str | None) -> Address:
+    if not (found := _OF_SENTINELS.fullmatch(url)):
+        raise ConfigError(f"{shown(url)!r} is not the address of Sentinels and their master; write {SENTINEL_FORM}")
+    scheme, login, hosts, service, rest = found.groups("")
+    places = [one if re.search(r":[^\]]*$", one) else f"{one}:{_SENTINEL_PORT}" for one in hosts.split(",")]
+    each = sorted((parse(f"{scheme}://{login}{place}{rest}", ca_file=ca_file) for place in places), key=str)
+    return replace(each[0], sentinels=tuple((one.host, one.port) for one in each), service=unquote(service))
+
+
 def server_name(address: Address) -> str:
     """The server's name, which depends neither on the spelling of its address nor on the credentials."""
     if address.name:
         return address.name
-    place = address.path or f"{address.host}:{address.port}"
-    return f"{place}/{address.database}" if address.database else place
+    return f"{address}/{address.database}" if address.database else str(address)
 
 
 def format_public(address: Address) -> str:
     """The URL without user, password and name."""
     if address.path:
         return f"unix://{quote(address.path)}" + (f"?db={address.database}" if address.database else "")
-    host = f"[{address.host}]" if ":" in address.host else address.host
+    places = address.sentinels or [(address.host, address.port)]
+    hosts = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in places)
+    kind, service = ("+sentinel", f"/{quote(address.service, safe='')}") if address.sentinels else ("", "")
     database = f"/{address.database}" if address.database else ""
-    return f"{'rediss' if address.tls else 'redis'}://{host}:{address.port}{database}"
+    return f"{'rediss' if address.tls else 'redis'}{kind}://{hosts}{service}{database}"
 
 
 def shown(url: str) -> str:

@@ -25,10 +25,12 @@ def point(address: Path, process: RedisProcess) -> None:
 
 
 @asynccontextmanager
-async def node(address: Path, seed: int = 0) -> AsyncIterator[RedisCache]:
+async def node(address: Path, seed: int = 0, installation: bytes = b"") -> AsyncIterator[RedisCache]:
     """A node that checks the server only when it connects."""
     rng = random.Random(seed)
-    server = RedisServer(Address(path=str(address)), Breaker(rng), rng, 1 << 30, timeout_s=60)
+    server = RedisServer(
+        Address(path=str(address)), Breaker(rng), rng, 1 << 30, timeout_s=60, get_installation=lambda: installation
+    )
     cache = RedisCache(server, rng)
     await server.start()
     assert server._looks is not None

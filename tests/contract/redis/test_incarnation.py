@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import redis
 
 from cqs.cache.interface import Residency
@@ -98,3 +99,45 @@ async def test_a_full_server_is_looked_after_and_serves(processes: list[RedisPro
 
         assert await residency(cache) is Residency.READY
         assert "it is full" in server_of(cache).trouble
+
+
+@pytest.mark.parametrize("expired", [[], ["cqs:origin"], ["cqs:origin", "cqs:life"]])
+async def test_a_server_that_has_been_a_replica_is_filled_anew_once(processes, address, expired):
+    async with node(address) as first, node(address, 1) as second:
+        await fill(first)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.delete("none", *expired)
+            admin.replicaof("127.0.0.1", 1)
+            admin.replicaof("NO", "ONE")
+
+        await reconnect(first)
+        assert await residency(first) is Residency.ABSENT
+        await fill(first)
+        await reconnect(second, first)
+        assert await residency(first) is await residency(second) is Residency.READY
+
+
+async def test_a_server_that_has_evicted_a_key_is_filled_anew(processes, address):
+    async with node(address) as cache:
+        await fill(cache)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.config_set("maxmemory-policy", "volatile-ttl")
+            admin.config_set("maxmemory-samples", 64)
+            admin.pipeline().setrange("large", 50 << 20, "x").expire("large", 10).config_set(
+                "maxmemory", "20mb"
+            ).execute()
+            admin.config_set("maxmemory", 0)
+            assert admin.info()["evicted_keys"]
+
+        await reconnect(cache)
+        assert await residency(cache) is Residency.ABSENT
+
+
+async def test_the_step_of_a_restore_makes_new_nodes_fill_anew(processes, address):
+    async with node(address) as cache:
+        await fill(cache)
+    with redis.Redis(unix_socket_path=processes[0].path) as admin:
+        admin.set("cqs:origin", "restored")
+
+    async with node(address, 1) as cache:
+        assert await residency(cache) is Residency.ABSENT

@@ -20,7 +20,7 @@ pytestmark = needs("redis-server")
 
 def read_all(process: RedisProcess) -> dict[bytes, bytes]:
     with admin_of(process) as admin:
-        return {key: admin.dump(key) for key in admin.scan_iter() if key != keys.LIFE}
+        return {key: admin.dump(key) for key in admin.scan_iter() if key not in (keys.LIFE, keys.ORIGIN)}
 
 
 def count_probes(process: RedisProcess) -> int:
@@ -36,7 +36,7 @@ def count_probes(process: RedisProcess) -> int:
         (allowing("~* &* +@all -@sortedset"), "it fails the probe message"),
         (allowing("~* &* +@all -@list"), "it fails the probe message"),
         (allowing("~* &* +@all -unlink"), "it fails the probe message"),
-        (allowing("~cqs:life &* +@all"), "the user lacks permissions"),
+        (allowing("~cqs:life ~cqs:origin &* +@all"), "the user lacks permissions"),
         (("--rename-command", "HMGET", ""), "it fails the probe message"),
         (("--min-replicas-to-write", "1"), "NOREPLICAS"),
     ],
@@ -50,7 +50,7 @@ async def test_server_that_fails_is_not_used_and_keeps_nothing(options: tuple[st
             assert words in problem
             assert node.router.count_troubled() == len(node.router.list_lost()) == 1
         with admin_of(process) as admin:
-            assert set(admin.keys()) <= {keys.LIFE}
+            assert set(admin.keys()) <= {keys.LIFE, keys.ORIGIN}
 
 
 async def test_probe_changes_nothing_that_queues_have(own: RedisProcess) -> None:

@@ -74,7 +74,7 @@ class TestFullServers:
                 with pytest.raises(Refused, match="OOM"):
                     await cache.begin_fill(SHARD, RETENTION_MS)
 
-                assert admin.keys() == [b"cqs:life"]
+                assert set(admin.keys()) == {b"cqs:life", b"cqs:origin"}
             assert await bench.numbers() == (0, 0, 0)
 
 
@@ -111,7 +111,7 @@ class TestUnfitServers:
             report = await cache.server.report()
             assert report.problems == ()
             assert report.used_bytes and report.clients and report.version
-            assert report.keys == 1
+            assert report.keys == 2
 
             await bench_on(cache, ManualClock(), SHARD).open()
 
@@ -139,13 +139,12 @@ class TestUnfitServers:
 
             assert "volatile-ttl" in (await cache.server.report()).problems[0]
 
-    async def test_server_that_writes_to_disk_is_pointed_out(self) -> None:
+    async def test_server_that_writes_to_disk_has_no_problem(self) -> None:
         with RedisProcess("--save", "60", "1", "--appendonly", "yes") as saving:
             async with cache_on(server_at(saving)) as cache:
                 problems = (await cache.server.report()).problems
 
-        assert len(problems) == 2
-        assert "saves to disk" in problems[0] and "append-only" in problems[1]
+        assert problems == ()
 
     async def test_server_that_is_not_there_is_told(self, tmp_path: object) -> None:
         rng = random.Random(1)

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cache.redis.url import Address, parse, server_name, shown
+from cqs.cache.redis.url import Address, format_public, parse, server_name, shown
+from cqs.config import values
 from cqs.errors import ConfigError
 
 
@@ -83,3 +84,21 @@ def test_file_of_authorities_must_be_there(tmp_path: Path) -> None:
 )
 def test_server_has_one_name_however_it_is_written(urls: tuple[str, ...], name: str) -> None:
     assert {server_name(parse(url)) for url in urls} == {name}
+
+
+def test_sentinels_are_one_item_of_a_list_and_have_one_name_in_any_order():
+    given = "redis+sentinel://me:hush@b,[::1]:7,a:5/main/2"
+    address = parse(given)
+
+    assert values.listed(".*", "").read(f"redis://x, {given},redis://y") == ("redis://x", given, "redis://y")
+    assert (address.username, address.password, address.database) == ("me", "hush", 2)
+    assert format_public(address) == "redis+sentinel://[::1]:7,a:5,b:26379/main/2"
+    assert server_name(parse(format_public(address))) == server_name(address) == "::1:7/main/2"
+
+
+@pytest.mark.parametrize("rest", ["a", "a/", "/main", "a,/main", "a:x/main", "a/main/x", "a/main?db=1"])
+def test_a_wrong_address_of_sentinels_is_refused_without_its_password(rest):
+    with pytest.raises(ConfigError) as raised:
+        parse(f"redis+sentinel://:hush@{rest}")
+
+    assert "hush" not in str(raised.value)
