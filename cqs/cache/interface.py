@@ -337,6 +337,12 @@ class QueueCache(Protocol):
         """Undoes a take whose answer reached nobody: the messages are ready again in their old place, and the receive
         is not counted. Returns how many; skips tickets that are no longer the current lease."""
 
+    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
+        """Records that a pop is about to delete these messages. While their leases last, they outlive an abandoned fill
+        and a drop with `keeps_pops`: `lookup` and `remove` find them in the absent shard, `give_back` forgets them
+        there, and the next fill begins with them in flight. False: the shard is not ready or one of the leases is not
+        current, and nothing was done."""
+
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         """Removes messages in any state, and leaves a tombstone for TOMBSTONE_MS so that a fill page or a sweep read
         earlier can't bring them back. Returns how many were known."""
@@ -370,8 +376,9 @@ class QueueCache(Protocol):
         """State and counts of each shard, in order, with one call per cache server and SURVEYED_MAX shards. Shards are
         not seen at the same moment. None = its server can't be reached; raises CacheUnavailable when no server can."""
 
-    async def drop(self, shard: Shard) -> None:
-        """Forgets the shard (purged, deleted, or to be refilled): it is absent afterwards."""
+    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
+        """Forgets the shard (purged, deleted, or to be refilled): it is absent afterwards. `keeps_pops` is for a
+        refill (see `register_pop`). It must be off if another cache may have served the shard, and popped the same."""
 
     async def vesting(self, limit: int) -> list[Shard]:
         """Shards that have work for `reveal` now. Each is leased for VESTING_LEASE_MS, so that another node takes over

@@ -94,6 +94,10 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.give_back(shard, tickets)
 
+    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
+        server, shard, _ = self._route(shard)
+        return await server.cache.register_pop(shard, tickets)
+
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         server, shard, _ = self._route(shard)
         return await server.cache.remove(shard, addresses)
@@ -126,9 +130,9 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.counts(shard)
 
-    async def drop(self, shard: Shard) -> None:
+    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
         server, shard, _ = self._route(shard)
-        await server.cache.drop(shard)
+        await server.cache.drop(shard, keeps_pops=keeps_pops)
 
     async def configure(self, shard: Shard, pool: Pool | None) -> bool:
         server, shard, _ = self._route(shard)

@@ -388,6 +388,7 @@ class Coherence:
         self.pop_path = PopPath(
             clock=clock,
             store=store,
+            cache=cache,
             cluster=cluster,
             listener=listener,
             read_path=self.read_path,

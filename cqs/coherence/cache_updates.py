@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import Entry, QueueCache, Residency
+from cqs.cache.interface import Entry, QueueCache, Received, Residency, State
 from cqs.cache.long_poll import Waiters
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
@@ -66,6 +66,21 @@ class CacheUpdates:
                 self.waiters.wake(queue.uid, len(addresses), queue.shard)
         self.fallback_leases.discard(shard, addresses)
         return removed
+
+    async def remove_taken(self, queue: Queue, gone: Sequence[Received]) -> None:
+        """Removes messages that the caller has taken, and then not found in the store. Never raises. One that is in
+        flight under another lease is left to its holder, since a pop delivers only what its own remove finds:
+
+            this receive                 cache                      a pop                   without the lookup
+            ────────────                 ─────                      ─────                   ──────────────────
+            takes m: lease 5 ──────────► dropped, filled ─────────► takes m: lease 6
+            the store has no m                                      store.delete(m) ══ done
+            m has lease 6: left                                     removes m: delivers it  m is lost
+        """
+        numbers = {one.address: one.receive_number for one in gone}
+        cached = await self.look_up(queue, list(numbers)) if gone else ()
+        held = {one.address: one.receive_number for one in cached if one and one.state is State.IN_FLIGHT}
+        await self.remove(queue, [address for address, own in numbers.items() if held.get(address, own) == own])
 
     async def look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
         """An unreachable cache knows none of them."""

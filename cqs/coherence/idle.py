@@ -88,7 +88,7 @@ class IdleQueues:
             async with self._get_lock(shard):
                 if shard in self:
                     with suppress(CacheUnavailable):
-                        await self.cache.drop(shard)
+                        await self.cache.drop(shard, keeps_pops=True)
                         if newest := self.registry.of_storage(shard.storage_id):  # Not purged or deleted meanwhile.
                             await create_empty_shard(self.cache, self.epochs, newest)
         if self._active is not None:
@@ -135,7 +135,7 @@ class IdleQueues:
                         continue
                     active.discard(shard)
                     self.epochs.forget(shard)
-                    await self.cache.drop(shard)
+                    await self.cache.drop(shard, keeps_pops=True)
             await asyncio.sleep(0)
 
     async def _filter_empty(self, shards: Sequence[Shard]) -> list[Shard]:

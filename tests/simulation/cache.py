@@ -48,7 +48,7 @@ class SharedCache(MemoryCache):
             if end_ms <= self._clock.now_ms():
                 del self._fill_ends_ms[shard]
                 if finish(self.state(shard)).residency is Residency.INITIALIZING:
-                    finish(self.drop(shard))
+                    finish(self.drop(shard, keeps_pops=True))
 
     async def begin_fill(self, shard, retention_ms, pool=None, is_partial=False):
         epoch = await super().begin_fill(shard, retention_ms, pool, is_partial)

@@ -155,15 +155,12 @@ class History:
                 taken[key] = step.ms
 
     def record_moves(self, steps: list[Step]) -> None:
-        """A fault moves shards to another cache, even long after its end. It lasts until the nodes have heard. It also
-        has shards dropped, to be filled again."""
+        """A fault moves shards to another cache, even long after its end. It lasts until the nodes have heard."""
         for step in steps if self.faults else ():
             if step.what in ("store.replace_server_list", "store.take_home") and step.result:
                 self.faults.append(Call(queue="", began=step.ms, ended=step.ms + GRACE_MS))
                 if step.what == "store.take_home":
                     self.touches[HOMES].append(self.faults[-1])
-            elif step.what.endswith(".drop"):
-                self.record_touch(step.what.removesuffix(".drop"), step.ms)
 
     def record_deleters(self, steps: list[Step]) -> None:
         for step in steps if self.pops else ():

@@ -36,6 +36,7 @@ from cqs.cache.interface import (
 )
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.pool_shard import PoolShard
+from cqs.cache.memory.pops import KeptPops
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.tombstones import Tombstones
 from cqs.cache.memory.vesting import VestingIndex
@@ -60,6 +61,7 @@ class MemoryCache:
         self._bodies = BodyBudget(body_budget_bytes)
         self._tombstones = Tombstones(clock.now_ms())
         self._vesting = VestingIndex()
+        self._kept_pops = KeptPops(clock)
         self._number_min = 0
         self.capacity: int | None = None
         """As `Window.capacity`; for standing in for a server that is short of memory."""
@@ -79,6 +81,7 @@ class MemoryCache:
         self._shards[shard] = MemoryShard(*parts) if pool is None else PoolShard(*parts, pool)
         if is_partial:
             self._shards[shard].skips = Skips(Overflow(), epoch)
+        self._shards[shard].restore_pops(self._kept_pops.remove_all(shard), self._clock.now_ms())
         return epoch
 
     async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
@@ -141,12 +144,19 @@ class MemoryCache:
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
         held = self._shards.get(shard)
-        return 0 if held is None else held.give_back(tickets, self._clock.now_ms())
+        if held is None:
+            self._kept_pops.give_back(shard, tickets)
+            return 0
+        return held.give_back(tickets, self._clock.now_ms())
+
+    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
+        held = self._shards.get(shard)
+        return held is not None and held.register_pop(tickets, self._clock.now_ms())
 
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         held = self._shards.get(shard)
         if held is None:
-            return 0
+            return self._kept_pops.remove(shard, addresses)
         now_ms = self._clock.now_ms()
         if held.residency is Residency.READY:
             if held.skips:
@@ -186,7 +196,7 @@ class MemoryCache:
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         held = self._shards.get(shard)
-        return [None] * len(addresses) if held is None else held.lookup(addresses)
+        return self._kept_pops.lookup(shard, addresses) if held is None else held.lookup(addresses)
 
     async def counts(self, shard: Shard) -> Counts:
         return self._look_at(shard).counts
@@ -201,8 +211,12 @@ class MemoryCache:
         sight = Sight(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
         return sight.with_overflow(held.skips.overflow, self.capacity, held.count_grouped()) if held.skips else sight
 
-    async def drop(self, shard: Shard) -> None:
+    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
         held = self._shards.pop(shard, None)
+        if not keeps_pops:
+            self._kept_pops.remove_all(shard)
+        elif held is not None:
+            self._kept_pops.keep(shard, held.copy_pops(self._clock.now_ms()))
         if held is not None:
             self._tombstones.forget(shard)
             self._number_min = max(self._number_min, held.number)

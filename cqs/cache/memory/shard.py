@@ -41,6 +41,7 @@ from cqs.cache.overflow import CHECK_MS, LOW_WATER, TOP_UP_LEASE_MS, Overflow
 from cqs.sharding.shard import Shard
 
 PEEK_BATCH = 20_000
+_POPS_SWEEP_EVERY = 64
 
 
 async def page_of(
@@ -66,7 +67,9 @@ EXPIRED_BATCH_MAX = 1_000
 class MemoryShard:
     """All state of one shard. `now_ms` of every call is the cache's time."""
 
-    __slots__ = ("_ledger", "_replays", "_top", "epoch", "pool_version", "removed", "residency", "shard", "skips")
+    __slots__ = (
+        "_ledger", "_pops", "_replays", "_top", "epoch", "pool_version", "removed", "residency", "shard", "skips",
+    )  # fmt: skip
 
     def __init__(
         self, shard: Shard, epoch: int, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex
@@ -81,6 +84,8 @@ class MemoryShard:
         self._replays: Replays | None = None
         self.skips: Skips | None = None
         """None = the shard is not partial."""
+        self._pops: tuple[Ticket, ...] = ()
+        """The leases that pops have registered; those that are not current are void."""
         self._top = 0
         """The highest sequence that a FIFO shard has been given."""
 
@@ -268,6 +273,24 @@ class MemoryShard:
                 self._ledger.undo(entry, now_ms)
                 count += 1
         return count
+
+    def register_pop(self, tickets: Sequence[Ticket], now_ms: int) -> bool:
+        living = self._ledger.living
+        if self.residency is not Residency.READY or not all(living(ticket, now_ms) for ticket in tickets):
+            return False
+        if len(self._pops) % _POPS_SWEEP_EVERY + len(tickets) >= _POPS_SWEEP_EVERY:
+            self._pops = tuple(ticket for ticket in self._pops if living(ticket, now_ms))
+        self._pops += tuple(tickets)
+        return True
+
+    def copy_pops(self, now_ms: int) -> list[Entry]:
+        """The entries of the messages that pops are deleting, without contents."""
+        return [replace(entry, message=None) for one in self._pops if (entry := self._ledger.living(one, now_ms))]
+
+    def restore_pops(self, entries: Sequence[Entry], now_ms: int) -> None:
+        """Adds to a new shard what `copy_pops` returned for the one before it."""
+        self._pops = tuple(Ticket(entry.address, entry.receive_number) for entry in entries)
+        self._ledger.add(entries, self._ledger.order.fill, now_ms)
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
         return self._ledger.remove(addresses, now_ms)

@@ -72,6 +72,7 @@ _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", 
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
 _VESTING_WAIT, _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("vesting_wait", "configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
+_REGISTER_POP = load("register_pop")
 
 
 class RedisCache:
@@ -211,6 +212,9 @@ class RedisCache:
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
         return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.encode_tickets(tickets)))
 
+    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
+        return bool(await self._run(_REGISTER_POP, shard, *codec.encode_tickets(tickets)))
+
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         known = 0
         for page in _pages(addresses):
@@ -280,8 +284,8 @@ class RedisCache:
             for sight in await look(self.scripts, page, self.server.capacity)
         ]
 
-    async def drop(self, shard: Shard) -> None:
-        await self._run(_DROP, shard, keys.vesting_name(shard))
+    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
+        await self._run(_DROP, shard, keys.vesting_name(shard), int(keeps_pops))
 
     async def vesting(self, limit: int) -> list[Shard]:
         names = await self.scripts.run_on_server(_VESTING, (), limit, VESTING_LEASE_MS)

@@ -16,7 +16,7 @@ SHARD_KEYS = (
     "state", "meta", "body", "hidden", "due", "tomb", "replays", "replayed",
     "list", "late",
     "fifo", "locks", "busy", "groups", "ages",
-    "tenants", "parked", "noisy", "ears", "pending",
+    "tenants", "parked", "noisy", "ears", "pending", "pops",
     "ready", "leased", "delayed", "keys", "reserved", "line", "zones", "turns", "windows", "spent", "limits",
 )  # fmt: skip
 """Names of a shard's keys, except `attempt:<request id>`, which holds the answer of a take with a request id."""

@@ -112,6 +112,9 @@ class HomeCache:
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
         return await self._cache.give_back(shard, tickets) if await self._is_here(shard) else 0
 
+    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
+        return await self._is_here(shard) and await self._cache.register_pop(shard, tickets)
+
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         if await self._may_be_filled(shard):
             return await self._cache.remove(shard, addresses)
@@ -147,8 +150,8 @@ class HomeCache:
         """As this data centre's cache has them; their homes are not checked."""
         return await self._cache.survey(shards)
 
-    async def drop(self, shard: Shard) -> None:
-        await self._cache.drop(shard)
+    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
+        await self._cache.drop(shard, keeps_pops=keeps_pops)
 
     async def vesting(self, limit: int) -> list[Shard]:
         return await self._cache.vesting(limit)

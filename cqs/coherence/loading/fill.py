@@ -107,7 +107,7 @@ class Filler:
         except Exception:
             with contextlib.suppress(CacheUnavailable):
                 if (await self.cache.state(shard)).epoch == epoch:
-                    await self.cache.drop(shard)
+                    await self.cache.drop(shard, keeps_pops=True)
             raise
         report_success(_name_task(queue))
 
@@ -127,7 +127,7 @@ class Filler:
         await self.activity.mark(queue)
         if self.cluster.is_standalone:
             await self.idle.activate(queue)
-            await self.cache.drop(shard_of(queue))
+            await self.cache.drop(shard_of(queue), keeps_pops=True)
             await self.fill(queue)
 
     async def fill_for_peek(self, queue: Queue) -> None:
@@ -147,7 +147,7 @@ class Filler:
         StoreUnavailable, QueueDoesNotExist."""
         queue = await self.registry_sync.reread(queue)
         if not await self.cache.configure(shard_of(queue), queue.pool):
-            await self.cache.drop(shard_of(queue))
+            await self.cache.drop(shard_of(queue), keeps_pops=True)
         return queue
 
     async def reconfigure_and_take(self, queue: Queue, request: TakeRequest) -> Taken:

@@ -90,7 +90,7 @@ class TopUps:
                 return
             if reason := self._explain_drop(window):
                 _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
-                await self.cache.drop(shard_of(queue))
+                await self.cache.drop(shard_of(queue), keeps_pops=True)
                 return
             if not self._is_wanted(queue, window) or self.expiry.is_behind(queue):
                 break

@@ -1,6 +1,6 @@
 """Single delivery: deletes messages before they are delivered, so that no two pops ever return the same one.
 
-    take ──► read the store ──► store.delete ══► still this node's cache? ──► cache.remove ──► deliver what it knew
+    take ──► read, register ──► store.delete ══► still this node's cache? ──► cache.remove ──► deliver what it knew
       ▲              │           durable here                │                     │
       └── release ◄──┘ failed, or the client is gone         └── no ──► lost ◄─────┘ unknown there, or no response
 
@@ -36,7 +36,7 @@ from dataclasses import dataclass
 import structlog
 from msgspec.structs import replace
 
-from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
+from cqs.cache.interface import TOMBSTONE_MS, QueueCache, Received, Taken, TakeRequest
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
@@ -45,7 +45,7 @@ from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore
 from cqs.coherence.releases import Releases
-from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
+from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -64,6 +64,7 @@ class PopPath:
 
     clock: Clock
     store: Store
+    cache: QueueCache
     cluster: Cluster
     listener: EventListener
     read_path: ReadPath
@@ -91,8 +92,6 @@ class PopPath:
         if router is not None and (router.is_store_failing or not router.is_leased):
             self.cluster.membership.check_serving()
             return FromStore([])
-        if self.suspect.marks.is_drop_pending(shard_of(queue)):
-            return FromStore([])
         return await self.read_path.take(queue, request, is_cache_only=True)
 
     async def pop(
@@ -107,8 +106,8 @@ class PopPath:
         try:
             taken = await self.read_path.hold_damaged(queue, await self._read_contents(queue, taken), "")
             found = [replace(one, is_pop=True) for one in taken if one.message is not None]
-            may_delete = await self._is_arbiter(queue) and self._is_within(began_s, LEASE_MS // 2) and is_wanted()
-            may_delete = may_delete and not self.suspect.marks.is_drop_pending(shard_of(queue))
+            may_delete = await self._register(queue, found) and await self._is_arbiter(queue)
+            may_delete = may_delete and self._is_within(began_s, LEASE_MS // 2) and is_wanted()
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:
@@ -121,7 +120,7 @@ class PopPath:
             return None
         won: list[Received] = []
         try:
-            await self.updates.remove(queue, [one.address for one in taken if one.address not in addresses])
+            await self.updates.remove_taken(queue, [one for one in taken if one.address not in addresses])
             won = await self._remove(queue, found, began_s) if found else []
         finally:
             if won:
@@ -145,6 +144,22 @@ class PopPath:
             return [one if one.address in stored else replace(one, message=None) for one in taken]
         read = {one.address: one for one in await self.store.read(queue, addresses)}
         return [replace(one, message=read.get(one.address)) for one in taken]
+
+    async def _register(self, queue: Queue, found: Sequence[Received]) -> bool:
+        """Makes the cache keep these messages if their shard is dropped to be refilled. False: it has been dropped
+        since the take, or did not confirm, so they must not be deleted.
+
+            this pop                     cache                          another node      without the registration
+            ────────                     ─────                          ────────────      ────────────────────────
+            takes m, registers it ─────► m in flight
+            store.delete(m) ══ done      absent, but for m ◄─────────── drops the shard
+                                         ready, with m in flight ◄───── fills: no m
+            removes m: delivers it ────► m gone                                           m is unknown, and lost
+        """
+        try:
+            return not found or await self.cache.register_pop(shard_of(queue), [one.ticket for one in found])
+        except CacheUnavailable:
+            return False
 
     async def _remove(self, queue: Queue, deleted: Sequence[Received], began_s: float) -> list[Received]:
         """Removes the messages from the cache, and returns those that are this pop's. One call each, since a remove

@@ -160,7 +160,7 @@ class ReadPath:
             leased = await self.suspect.drop_stale(queue, leased, attempt_id)
         if is_complete:
             return leased
-        await self.updates.remove(queue, [one.address for one in leased if one.message is None])
+        await self.updates.remove_taken(queue, [one for one in leased if one.message is None])
         return [one for one in leased if one.message is not None]
 
     async def hold_damaged(self, queue: Queue, read: list[Received], attempt_id: str) -> list[Received]:

@@ -71,8 +71,6 @@ IDLE_AFTER_S, IDLE_POLL_S = 2.0, 0.6
 With the read of each heartbeat, that makes two reads a second."""
 LINGER_S = 3.0
 """How long a mark stays after the last receive served from the store under it, even if nothing else needs it."""
-NOTICE_S, NOTICE_S_MAX = 3.0, 15.0
-"""How long the leader waits before it drops a dead node's shard, and how long pops wait for that drop at most."""
 _log = structlog.get_logger("cqs.marks")
 
 
@@ -95,8 +93,6 @@ class DirtyMarks:
         """By storage id and shard: marks of other nodes and earlier incarnations, as of the last read."""
         self._strays: list[DirtyMark] = []
         """Marks of this incarnation, as of the last read, whose write or removal had an unknown outcome."""
-        self._abandoned_s: dict[DirtyMark, float] = {}
-        """The foreign marks of dead nodes, and when this node first found them so."""
         self._read_s = float("-inf")
         """When the last read of all marks began."""
         self._needed_s = float("-inf")
@@ -121,16 +117,6 @@ class DirtyMarks:
             return False
         now_s = self._needed_s = self.clock.monotonic_s()
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
-
-    def is_drop_pending(self, shard: Shard) -> bool:
-        """Whether the leader is about to drop the shard. A pop would lose what it is deleting then.
-
-        leader    finds A dead ─────────────── NOTICE_S ───────────────► drops the shard, removes A's mark
-        node B        finds A dead: begins no pop; those under way end ─────────────────────► pops again
-        """
-        since_s = self.clock.monotonic_s() - NOTICE_S_MAX
-        marks = self.foreign.get((shard.storage_id, shard.number), ())
-        return any(self._abandoned_s.get(mark, since_s) > since_s for mark in marks)
 
     async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
         """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
@@ -211,7 +197,6 @@ class DirtyMarks:
         await self.remove_unneeded()
         await self.read()
         await self._remove_strays()
-        self._find_abandoned()
         if self.cluster.maintenance.is_held:
             await self._take_over()
 
@@ -270,29 +255,26 @@ class DirtyMarks:
         for by_shard in (self.own, self._visible_s, self._used_s):
             by_shard.pop(shard, None)
 
-    def _find_abandoned(self) -> None:
-        membership, homes, now_s = self.cluster.membership, self.cluster.homes, self.clock.monotonic_s()
-        self._abandoned_s = {
-            mark: self._abandoned_s.get(mark, now_s)
+    def _list_abandoned(self) -> list[DirtyMark]:
+        membership, homes = self.cluster.membership, self.cluster.homes
+        return [
+            mark
             for marks in self.foreign.values()
             for mark in marks
             if membership.is_dead(mark.node) and (homes is None or homes.is_over(mark))
-        }
+        ]
 
     async def _take_over(self) -> None:
         """Drops the shards that dead nodes left unrepaired, so that they are refilled. Nodes send a heartbeat before
         they mark anything, so a node is dead if it is missing from the members read after the marks."""
-        membership, marks = self.cluster.membership, self._abandoned_s
+        membership, marks = self.cluster.membership, self._list_abandoned()
         if marks:
             await membership.refresh()
         for mark in [mark for mark in marks if membership.is_dead(mark.node)]:
             queue = self.registry.of_storage(mark.storage_id)
             if queue is not None:
-                # A FIFO queue delivers nothing under another node's mark, so it has no pops to wait for.
-                if not queue.settings.is_fifo and self.clock.monotonic_s() - marks[mark] < NOTICE_S:
-                    continue
                 try:
-                    await self.cache.drop(shard_of(queue))
+                    await self.cache.drop(shard_of(queue), keeps_pops=True)
                 except Exception as error:
                     _log.info("take_over_postponed", queue=queue.name, reason=report_failure(error, queue.name))
                     continue

@@ -108,7 +108,7 @@ class Handoff:
 
     async def _drop(self, queue: Queue) -> bool:
         try:
-            await self.cache.drop(shard_of(queue))
+            await self.cache.drop(shard_of(queue), keeps_pops=True)
         except CacheUnavailable:
             return False
         _log.warning(

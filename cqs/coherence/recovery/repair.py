@@ -98,7 +98,7 @@ class Repair:
         refill brings no contents, and may fit."""
         sequence = self.dirty.sequence
         with contextlib.suppress(CqsError):
-            await self.cache.drop(shard)
+            await self.cache.drop(shard, keeps_pops=True)
             self.dirty.clean_shard(shard, sequence)
             reason = "the cache refused the missing messages"
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
@@ -107,13 +107,13 @@ class Repair:
         """`residency` was read after the dirty set's `sequence`."""
         if residency is Residency.ABSENT:
             if self.cluster.homes is not None:  # It also seems absent while its home is in doubt, and may serve again.
-                await self.cache.drop(shard)
+                await self.cache.drop(shard, keeps_pops=True)
             self.dirty.clean_shard(shard, sequence)
             return
         if residency is Residency.INITIALIZING:
             return
         if self.dirty.is_whole(shard):
-            await self.cache.drop(shard)
+            await self.cache.drop(shard, keeps_pops=True)
             self.dirty.clean_shard(shard, sequence)
             _log.warning("shard_dropped_to_be_filled", queue=queue.name)
             return
@@ -140,7 +140,7 @@ class Repair:
         stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
         gone = [address for address in addresses if address not in stored]
         if stored and not await self._put(queue, shard, list(stored.values()), observed):
-            await self.cache.drop(shard)
+            await self.cache.drop(shard, keeps_pops=True)
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason="it differs from the store")
             return
         await self.remove_gone(shard, gone, deleted)

@@ -76,7 +76,7 @@ class SuspectCache:
             return []
         if not attempt_id:  # Its repeat may have found the lease ended, and delivered the message.
             await self.shortened_leases.watch(queue, foreign, leases)
-        await self.updates.remove(queue, sorted(gone))
+        await self.updates.remove_taken(queue, [one for one in taken if one.address in gone])
         return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
 
     async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:

@@ -187,7 +187,7 @@ class Sweep:
         if snapshot.stranded:  # No cause is known, but nothing else would find them.
             reason = f"missing from its ready queue: {snapshot.stranded}"
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
-            await self.cache.drop(shard)
+            await self.cache.drop(shard, keeps_pops=True)
             self.filler.start(queue)
         elif snapshot.state.residency is Residency.ABSENT:
             await self._check_absent(queue)

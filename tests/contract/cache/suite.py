@@ -24,6 +24,7 @@ from tests.contract.cache.inspection import LookRules
 from tests.contract.cache.leases import LeaseRules
 from tests.contract.cache.order import StandardRules
 from tests.contract.cache.pool import PoolRules
+from tests.contract.cache.pops import PopRules
 from tests.contract.cache.ready import ReadyRules
 from tests.contract.cache.timing import TimeRules
 from tests.contract.cache.vesting import VestingRules
@@ -37,6 +38,7 @@ class CacheContract(
     StandardRules,
     FifoRules,
     PoolRules,
+    PopRules,
     FairRules,
     FillRules,
     EpochRules,

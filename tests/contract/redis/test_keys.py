@@ -14,6 +14,7 @@ from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests import needs
 from tests.contract.cache.bench import RETENTION_MS, CacheBench, of
+from tests.contract.cache.pops import drop, register
 from tests.contract.redis.world import bench_on, cache_on
 from tests.redis_server import RedisProcess, server_at
 
@@ -248,3 +249,26 @@ async def test_no_key_ends_before_the_state_that_says_it_is_there(absent: CacheB
         await absent.cache.drop(absent.shard)
 
     assert early == []
+
+
+async def test_pop_outlives_an_abandoned_fill(bench: CacheBench, admin: redis.Redis, monkeypatch) -> None:
+    monkeypatch.setattr(redis_cache, "FILL_LEASE_MS", 10_000)
+    await register(bench)
+    await drop(bench)
+    await bench.cache.begin_fill(bench.shard, RETENTION_MS)
+
+    admin.delete(*[key for key, ms in left_ms(admin).items() if ms <= 10_000 + AFTER_STATE_MS])
+
+    assert (await bench.cache.state(bench.shard)).residency is Residency.ABSENT
+    await bench.open()
+    assert await bench.remove(1) == 1
+
+
+async def test_pop_is_void_after_the_drop_of_an_older_version(bench: CacheBench, admin: redis.Redis) -> None:
+    """That version's fill may give the message to another pop."""
+    await register(bench)
+    await drop(bench)
+
+    admin.delete(*[key for key in keys_of(admin) if not key.endswith(":pops")])
+
+    assert await bench.remove(1) == 0

@@ -12,7 +12,6 @@ import pytest
 from cqs.cache.interface import Residency, State
 from cqs.cluster import homes as homes_module
 from cqs.cluster.homes import AWAY_MS, BELIEVED_MS, CHECK_MS, COVER_MS, GRACE_MS, HOLD_MS, READS_MS, RETURN_MS, Homes
-from cqs.coherence.recovery.dirty_marks import NOTICE_S
 from cqs.coherence.registry_sync import SYNC_MS
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue, QueueName
@@ -437,7 +436,7 @@ async def test_a_mark_that_is_over_lets_the_home_fill_anew() -> None:
     await delete(b.engine, queue, one.handle)
     assert len(await a.engine.cluster.coordination.dirty_marks()) == 1
     town.clock.advance_ms(COVER_MS)
-    await town.pass_ms(int(2 + NOTICE_S) * SECOND_MS)
+    await town.pass_ms(2 * SECOND_MS)
 
     assert await a.engine.cluster.coordination.dirty_marks() == []
     assert await a.bodies(queue) == []

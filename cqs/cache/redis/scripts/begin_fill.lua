@@ -2,7 +2,7 @@
 -- absent -> initializing, with a new epoch. From then on each page renews the shard's life by the fill lease: if the
 -- filler dies, the shard is absent again and another node fills it. Leftovers of an earlier life of the server are
 -- deleted. Receive numbers start at the milliseconds since 2020, shifted, or above those of a recently dropped shard:
--- they never repeat, and fit 53 bits until 2089.
+-- they never repeat, and fit 53 bits until 2089. The shard begins with the messages of pops in flight, see pops.lua.
 -- Keys: all of the shard that its kind needs, cqs:vesting, cqs:number.
 -- ARGV: kind s|f|p, epoch, fill lease, retention_ms, is_partial 1|0. Returns 1, or 0 when another node is filling or
 -- has filled the shard.
@@ -14,12 +14,17 @@ use(KEYS[1])
 if open() then
   return 0
 end
+-- include: pops
+local kept = load_pops(call('HKEYS', POPS))
 local keys = all_keys(true)
 if call('EXISTS', unpack(keys)) > 0 then
   call('UNLINK', unpack(keys))
 end
 local dropped = tonumber(call('GET', 'cqs:number') or '0')
 local number = math.max(math.max(0, now - NUMBER_START_MS) * NUMBERS_PER_MS, dropped)
+for _, m in ipairs(kept) do
+  number = math.max(number, tonumber(m.number))
+end
 call('HSET', STATE, 'epoch', epoch, 'number', text(number))
 local hashes, zsets = 'meta body hidden replays', 'due tomb'
 if kind == 'f' then
@@ -46,6 +51,22 @@ if ARGV[9] == '1' then
   o.token, s.check = epoch, NEVER
   write_skips(o)
 end
+if #kept > 0 then
+  -- include: tombstones entries transitions
+  s.is_fifo, s.is_pool, s.expires = kind == 'f', kind == 'p', now + lease
+  for _, m in ipairs(kept) do
+    m.body, m.visible, m.ends, m.place = '', m.ends, 0, 0
+  end
+  keep_entries(s, kept)
+  -- include: order
+  for _, m in ipairs(kept) do
+    line.start(m)
+    hide(s, m, m.visible)
+    write_pop(m.address, m.number)
+  end
+  line.save()
+end
 expire_all(s, lease)
+extend_pops()
 close(s)
 return 1

@@ -17,6 +17,7 @@
 --   tenants parked noisy                 fair queues, see fair.lua
 --   ready leased delayed ages keys reserved; line zones turns windows spent limits   pools, see zones.lua, pointers.lua
 --   ears    zset  nodes where receives wait for this shard, see waiters.lua
+--   pops    hash  the leases of messages that pops are deleting, see pops.lua
 --   attempt:ID string                    the answer of a take with a request id, with an expiry of its own
 -- Keys of the server:
 --   cqs:vesting zset   "tag:kind" of each shard with work, by its time

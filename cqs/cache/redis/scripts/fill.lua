@@ -87,7 +87,9 @@ end
 line.save()
 s.freed = #ready
 if not s.is_ready then
+  -- include: pops
   expire_all(s, lease)
+  extend_pops()
 end
 close(s)
 return 1

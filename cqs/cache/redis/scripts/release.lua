@@ -6,6 +6,13 @@
 use(KEYS[1])
 local s = open()
 if not s then
+  -- include: pops
+  for i = 5, #ARGV, 2 do
+    local m = load_pops({ ARGV[i] })[1]
+    if m and m.number == ARGV[i + 1] then
+      call('HDEL', META, m.address)
+    end
+  end
   return 0
 end
 -- include: order

@@ -21,7 +21,12 @@ local TOMBSTONES_MIN = 1000
 use(KEYS[1])
 local s = core and open(core)
 if not s then
-  return 0
+  -- include: pops
+  local known = 0
+  for _, m in ipairs((load_pops({ unpack(ARGV, 6) }))) do
+    known = known + call('HDEL', META, m.address)
+  end
+  return known
 end
 local TOMB = BASE .. 'tomb'
 local addresses = { unpack(ARGV, 6) }

@@ -53,7 +53,7 @@ end
 -- rest: each expiry counts from its own moment in a script, so the others get AFTER_STATE_MS more.
 local function all_keys(may_be_pool)
   local names = 'state meta body hidden due tomb list late replays replayed fifo locks busy groups ages tenants parked '
-    .. 'noisy ears pending'
+    .. 'noisy ears pending pops'
     .. (may_be_pool and ' ready leased delayed keys reserved line zones turns windows spent limits' or '')
   local keys = {}
   for name in string.gmatch(names, '%l+') do

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from cqs.cache.interface import Entry
 from cqs.coherence.paths.pop_path import LEASE_MS
-from cqs.coherence.recovery.dirty_marks import NOTICE_S, NOTICE_S_MAX
 from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.queue import Redrive
 from cqs.service import delete, receive, tags
@@ -72,7 +72,7 @@ async def test_of_two_pops_around_a_flush_exactly_one_delivers(name, first):
 
 async def abandon_mark(town, bench, queue):
     """The node dies with a message that the cache lacks, and node b becomes the leader."""
-    town.cut(PLACE, "a")
+    town.cache.fail("put", CacheUnavailable("no response"))
     await bench.send(queue, "uncached")
     town.shared.leaders.clear()
     await town.kill("a")
@@ -80,37 +80,79 @@ async def abandon_mark(town, bench, queue):
     assert town.nodes["b"].engine.cluster.maintenance.is_held
 
 
-async def test_the_refill_after_a_nodes_death_costs_no_pop_its_message():
-    town, a, b, queue = await two_nodes()
-    await b.send(queue, "m", "n", "o")
-    deleting = await start_pop(b, queue, town.store, "delete", 1)
-    reading = await start_pop(b, queue, town.store, "filter_stored", 1)
+@both_kinds
+async def test_the_refill_after_a_nodes_death_costs_a_slow_pop_no_message(name):
+    town, a, b, queue = await two_nodes(name)
+    await b.send(queue, "m", "n")
+    finish = await start_pop(b, queue, town.store, "delete", 1)
     await abandon_mark(town, a, queue)
-
-    assert [await deleting(), await reading(), await pop(b, queue)] == [["m"], [], []]
-
-    town.clock.advance_ms(int(NOTICE_S * 1_000))
-    for _ in range(2):
-        await town.beat("b")
-    await b.engine.coherence.filler.fill_for_peek(queue)
-    assert sorted(await pop(b, queue)) == ["n", "o", "uncached"]
-
-
-async def test_a_leader_that_cannot_drop_the_shard_stops_no_pops_for_long():
-    async def refuse(shard):
-        raise CacheUnavailable("refused")
-
-    town, a, b, queue = await two_nodes()
-    await b.send(queue, "m")
-    await abandon_mark(town, a, queue)
-    town.cache.drop = refuse
-
-    for _ in range(int(NOTICE_S_MAX)):
+    for _ in range(5):
         town.clock.advance_ms(1_000)
         await town.beat("b")
+    assert not town.shared.marks
+
+    assert await finish() == ["m"]
+
+    await town.beat("b")
+    await b.engine.coherence.filler.fill_for_peek(queue)
+    assert sorted(await pop(b, queue)) == ["n", "uncached"]
+
+
+async def test_a_leader_that_cannot_drop_the_shard_stops_no_pops():
+    town, a, b, queue = await two_nodes()
+    await b.send(queue, "m")
+    town.cache.fail("drop", CacheUnavailable("refused"), times=100)
+
+    await abandon_mark(town, a, queue)
 
     assert town.shared.marks
     assert await pop(b, queue) == ["m"]
+
+
+@both_kinds
+@pytest.mark.parametrize("step", ["store.filter_stored", "store.delete", "cache.remove"])
+@pytest.mark.parametrize("events", ["drop", "drop repair", "drop fill", "drop fill repair", "drop fill pop drop"])
+async def test_message_is_popped_once_whenever_its_shard_is_dropped(name, step, events):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    (message,) = await a.stored(queue)
+    backend, call = step.split(".")
+    finish, popped = await start_pop(a, queue, getattr(town, backend), call), []
+
+    for event in events.split():
+        if event == "drop":
+            await town.cache.drop(shard_of(queue), keeps_pops=True)
+        elif event == "fill":
+            await b.engine.coherence.filler.fill(queue)
+        elif event == "repair":
+            await b.engine.coherence.repair.reconcile(queue, [message.address])
+        else:
+            popped += await pop(b, queue)
+    popped += await finish()
+    await b.engine.coherence.filler.fill(queue)
+
+    assert popped + await pop(b, queue) == ["m"]
+
+
+@both_kinds
+@pytest.mark.parametrize("is_suspect", [False, True])
+async def test_pop_from_before_a_drop_leaves_the_message_to_the_pop_that_deleted_it(name, is_suspect, monkeypatch):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    monkeypatch.setattr(a.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda _: is_suspect))
+    earlier = await start_pop(a, queue, town.store, "filter_stored")
+    await refill(town, b, queue)
+    later = await start_pop(b, queue, town.cache, "remove")
+
+    assert [await earlier(), await later()] == [[], ["m"]]
+
+
+async def test_pop_that_cannot_register_deletes_nothing():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    town.cache.fail("register_pop", CacheUnavailable("no response"), is_done=True)
+
+    assert [await pop(a, queue), await pop(b, queue)] == [[], ["m"]]
 
 
 async def test_pop_that_loses_one_message_delivers_the_others():

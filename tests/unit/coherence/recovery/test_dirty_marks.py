@@ -10,7 +10,7 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.recovery import dirty_marks
-from cqs.coherence.recovery.dirty_marks import FRESH_S, NOTICE_S
+from cqs.coherence.recovery.dirty_marks import FRESH_S
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.node import heartbeat
 from cqs.queue import Queue
@@ -238,7 +238,6 @@ async def test_a_node_that_was_taken_for_dead_makes_its_mark_anew(monkeypatch: p
     await delete(a.engine, queue, one.handle)
     town.clock.advance_ms(2 * NODE_TTL_MS)
     await town.beat("b")
-    town.clock.advance_ms(int(NOTICE_S) * SECOND_MS)
     await town.beat("b")
     assert not town.shared.marks
     await b.receive(queue)
@@ -269,7 +268,6 @@ async def test_a_mark_of_a_former_life_is_taken_over_though_the_clock_was_set_ba
 
     await town.node("a")
     await town.beat()
-    await town.pass_ms(int(NOTICE_S) * SECOND_MS, is_working=False)
 
     assert not town.shared.marks
     assert await b.bodies(queue) == ["one"]
