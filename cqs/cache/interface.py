@@ -324,10 +324,11 @@ class QueueCache(Protocol):
         order; True for one that would replay the request. On the others, the take would come back empty; a waiting
         request is registered there as it would be. One step for each cache server; takes nothing."""
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
+    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         """Changes when an in-flight message becomes visible; `until_ms` ≤ now makes it ready at once. On a standard
         shard the newest lease may do so even after it has expired (SQS); STALE for an older lease, and on a FIFO shard
-        for any expired one, and in a pool for a delayed message. Voids the replay of the take that gave the ticket."""
+        for any expired one, and in a pool for a delayed message. Voids the replay of the take that gave the ticket.
+        Unless `may_shorten`, a message that is hidden for longer stays so."""
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """For each ticket: DONE when it is the current lease, which is then extended to at least `hold_ms` from now, so

@@ -82,9 +82,9 @@ class RoutedCache:
             empty.update(*await _gather_reached(list_empty(*part) for part in self._split_by_server(shards).items()))
         return {shard: shard in replaying for shard in shards if shard not in empty}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
+    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         server, shard, _ = self._route(shard)
-        return await server.cache.hide(shard, ticket, until_ms)
+        return await server.cache.hide(shard, ticket, until_ms, may_shorten)
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         server, shard, _ = self._route(shard)

@@ -44,7 +44,6 @@ from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.recovery.row_heads import RowHeads
-from cqs.coherence.recovery.shortened_leases import ShortenedLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
 from cqs.coherence.recovery.without_cache import WithoutCache
@@ -305,13 +304,6 @@ class Coherence:
             updates=self.updates,
             releases=self.releases,
             lost_leases=self.lost_leases,
-            shortened_leases=ShortenedLeases(
-                clock=clock,
-                store=store,
-                background=background,
-                releases=self.releases,
-                fallback_leases=self.fallback_leases,
-            ),
         )
         self.without_cache = WithoutCache(
             cluster=cluster,

@@ -130,9 +130,3 @@ def to_requeued_lease(lease: Lease, is_counted: bool) -> Lease:
 def to_changed_lease(entry: Entry, until_ms: int) -> Lease:
     """The lease of a message in flight, with a new end."""
     return Lease(entry.address, until_ms, entry.receive_count, entry.first_receive_ms, entry.receive_number)
-
-
-def to_previous_lease(entry: Entry, receive_number: int, until_ms: int) -> Lease:
-    """The lease before the entry's last take, with a new end. The store ignores it once it has that take's lease."""
-    count = entry.receive_count - (entry.state is State.IN_FLIGHT)  # A take that was undone is off the count already.
-    return Lease(entry.address, until_ms, max(0, count), entry.first_receive_ms, receive_number)

@@ -95,7 +95,7 @@ def reporting_changes(engine: Engine, queue: Queue, changes: Sequence[tuple[Rece
 
 
 async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt:
-    """Changes one lease, not durably yet, and returns its receipt."""
+    """Begins the change of one lease, and returns its receipt."""
     handle, receipt, timeout_ms = change
     if receipt is None:
         raise ReceiptHandleIsInvalid(handle)
@@ -116,6 +116,4 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
         outcome = await lease_path.hide(queue, ticket, now_ms + timeout_ms)
     if outcome is not Outcome.DONE:
         raise ReceiptHandleExpired(handle, _GONE)
-    if not timeout_ms:
-        engine.waiters.wake(queue.uid, 1, queue.shard)
     return receipt

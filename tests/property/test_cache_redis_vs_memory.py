@@ -159,11 +159,11 @@ class TwinMachine(RuleBasedStateMachine):
         self.handed += [received.ticket for received in self.last]
 
     @precondition(lambda self: self.handed)
-    @rule(data=st.data(), for_ms=TIMES)
-    def hide(self, data: st.DataObject, for_ms: int) -> None:
+    @rule(data=st.data(), for_ms=TIMES, may_shorten=st.booleans())
+    def hide(self, data: st.DataObject, for_ms: int, may_shorten: bool) -> None:
         ticket = data.draw(st.sampled_from(self.handed[-8:]))
         until_ms = self.clock.now_ms() + for_ms
-        self.twins.tell(lambda cache, tickets: cache.hide(self.shard, tickets[0], until_ms), ticket)
+        self.twins.tell(lambda cache, tickets: cache.hide(self.shard, tickets[0], until_ms, may_shorten), ticket)
 
     @precondition(lambda self: self.handed)
     @rule(data=st.data(), hold_ms=TIMES)

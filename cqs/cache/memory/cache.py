@@ -131,9 +131,9 @@ class MemoryCache:
                 found[shard] = is_replay
         return found
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
+    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         held = self._shards.get(shard)
-        return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms())
+        return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms(), may_shorten)
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         held = self._shards.get(shard)

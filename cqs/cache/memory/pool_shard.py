@@ -42,11 +42,11 @@ class PoolShard(MemoryShard):
         self.ledger.expect_deadlines()
         return taken
 
-    def hide(self, ticket: Ticket, until_ms: int, now_ms: int) -> Outcome:
+    def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
         entry = self.ledger.entries.get(ticket.address)
         if entry is not None and entry.state is State.DELAYED:
             return Outcome.STALE
-        return super().hide(ticket, until_ms, now_ms)
+        return super().hide(ticket, until_ms, now_ms, may_shorten)
 
     def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
         unblocked = self.ledger.end_deadlines(limit, now_ms)

@@ -234,7 +234,7 @@ class MemoryShard:
             return False
         return ledger.in_flight < request.in_flight_max and not (self._must_reveal(now_ms) or ledger.order.has_next())
 
-    def hide(self, ticket: Ticket, until_ms: int, now_ms: int) -> Outcome:
+    def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
         ledger = self._ledger
         entry = ledger.entries.get(ticket.address)
         if entry is None:
@@ -247,6 +247,8 @@ class MemoryShard:
             return Outcome.STALE
         if self._replays is not None:
             self._replays.void(ticket.receive_number)
+        if not may_shorten and entry.state is not State.READY:
+            until_ms = max(until_ms, entry.visible_ms)
         if until_ms <= now_ms:
             if entry.state is State.IN_FLIGHT:
                 self._come_back([entry], now_ms)

@@ -200,9 +200,9 @@ class RedisCache:
         found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words))
         return {shards[index]: bool(is_replay) for index, is_replay in found}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
-        words = (*codec.encode_tickets([ticket]), max(0, until_ms))
-        return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, 1, *words))]
+    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
+        words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten))
+        return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, int(may_shorten), *words))]
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         outcomes = await self._run(_FENCE, shard, hold_ms, *codec.encode_tickets(tickets))

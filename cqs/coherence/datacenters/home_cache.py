@@ -97,9 +97,9 @@ class HomeCache:
         found = await self._cache.find_ready(list(here), request) if here else {}
         return {shard: found.get(shard, False) for shard in shards if shard in found or shard not in here}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
+    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         if await self._is_here(shard):
-            return await self._cache.hide(shard, ticket, until_ms)
+            return await self._cache.hide(shard, ticket, until_ms, may_shorten)
         _refuse_fifo(shard)
         await self._mark(shard)
         raise CacheUnavailable("Another data centre serves this queue.")

@@ -1,27 +1,44 @@
-"""Checks and changes the leases of received messages: in the cache, and by the store where the cache can't tell."""
+"""Checks and changes the leases of received messages: in the cache, and by the store where the cache can't tell.
+
+A lease is extended in the cache first, and shortened in the store first. A receive that checks the cache against the
+store would otherwise take a shortened lease for an extension that the cache has missed:
+
+    this node                    cache              store            a receive          with the cache first
+    ─────────                    ─────              ─────            ─────────          ────────────────────
+    `hide`: fences lease 5 ────► m stays hidden     lease 5: 1 h     finds nothing      takes m, hides it for 1 h
+    `store_leases`: ends it ──────────────────────► lease 5: ended
+    ends it in the cache ──────► m is ready ───────────────────────► takes m
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
-from cqs.cache.interface import Outcome, QueueCache, Ticket
+from cqs.cache.interface import Outcome, QueueCache, State, Ticket
 from cqs.clock import Clock
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
-from cqs.coherence.entries import to_changed_lease, to_previous_lease
+from cqs.coherence.entries import to_changed_lease
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.epochs import UNKNOWN, Epochs
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.registry_sync import RegistrySync
-from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.faults import STORE_OUTAGE
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
+from cqs.store.interface import Lease, Store
+from cqs.util.aio import run_concurrently
+
+SUSPECT_HOLD_MS = 10_000
+"""The least time for which a suspect cache hides a message while a change is stored: its lease may end sooner than the
+store's."""
+_AT_ONCE = 100
 
 
 class QueuePurged(Exception):
@@ -69,13 +86,14 @@ class LeasePath:
         return [next(stored) if outcome in doubted else outcome for outcome in outcomes]
 
     async def hide(self, queue: Queue, ticket: Ticket, until_ms: int) -> Outcome:
-        """Changes the end of a lease; `store_leases` makes that durable. Where the cache does not know the message, the
-        store's leases decide. If they do not know it either, the queue is read again, as in a delete: raises
-        QueuePurged, QueueDoesNotExist."""
+        """Begins to change the end of a lease: checks it, and extends it if need be. `store_leases` makes the change
+        durable, and shortens the lease. Where the cache does not know the message, the store's leases decide. If they
+        do not know it either, the queue is read again, as in a delete: raises QueuePurged, QueueDoesNotExist."""
         await self._prepare_lease()
         shard = shard_of(queue)
+        held_ms = self.clock.now_ms() + SUSPECT_HOLD_MS if self.marks.is_suspect(shard) else 0
         try:
-            outcome = await self.cache.hide(shard, ticket, until_ms)
+            outcome = await self.cache.hide(shard, ticket, max(until_ms, held_ms), may_shorten=False)
         except CacheUnavailable:
             outcome = Outcome.GONE
         if outcome is Outcome.STALE and not queue.settings.is_fifo:
@@ -110,9 +128,8 @@ class LeasePath:
         return Ticket(address, found.receive_number) if found and found.receive_number else None
 
     async def store_leases(self, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> None:
-        """Stores the new ends (ms) of leases that `hide` changed in the cache. A lease that has ended is stored even
-        if its message has been taken again, since that take may wait for it (`recovery.shortened_leases`).
-        The cache may be lost before the store has the change:
+        """Stores the new ends (ms) of leases that `hide` has accepted, and then shortens those that last longer in the
+        cache. The cache may be lost before the store has the change:
 
             this node                      cache                       a filler
             ─────────                      ─────                       ────────
@@ -130,18 +147,23 @@ class LeasePath:
             for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
             if entry is not None and entry.receive_number == number
         ]
-        leases += [
-            to_previous_lease(entry, number, until_ms)
-            for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
-            if entry is not None and entry.receive_number > number and until_ms <= self.clock.now_ms()
-        ]
         held = {one.address for one in cached if one and (one.receive_number, one.visible_ms) == last[one.address]}
+        ends_ms = {one.address: one.visible_ms for one in cached if one and one.state is not State.READY}
+        longer = [one for one in leases if ends_ms.get(one.address, 0) > one.hidden_until_ms]
+        unknown = {address for address, entry in zip(last, cached, strict=True) if entry is None}
         if leases:
             await self.store.lease(queue, leases)
-            cached = await self.updates.look_up(queue, list(last))
+            for address in await self._shorten_all(queue, longer):
+                del last[address]
+            cached = await self.updates.look_up(queue, list(last)) if last else []
         for entry, (address, (number, until_ms)) in zip(cached, last.items(), strict=True):
+            if until_ms <= self.clock.now_ms():
+                if address in unknown:
+                    await self.fallback.hide(queue, Ticket(address, number), until_ms)
+                self.updates.waiters.wake(queue.uid, 1, queue.shard)
+                continue
             is_behind = entry is None or (entry.receive_number, entry.visible_ms) < (number, until_ms)
-            is_lost = is_behind and until_ms > self.clock.now_ms()
+            is_lost = is_behind or address in unknown
             if is_lost and entry is not None and address in held:
                 is_lost = not await self._has_epoch(queue, epoch)
             if is_lost and await self.fallback.hide(queue, Ticket(address, number), until_ms) is Outcome.STALE:
@@ -149,6 +171,26 @@ class LeasePath:
                     "The cache was lost while the visibility timeout was changed, so the change may not have "
                     "taken effect. Try again."
                 )
+
+    async def _shorten_all(self, queue: Queue, stored: Sequence[Lease]) -> list[int]:
+        """Gives the cache the earlier ends of leases that the store has. Returns the addresses of those it changed."""
+        if not stored:
+            return []
+        try:
+            outcomes = await run_concurrently([partial(self._shorten, queue, one) for one in stored], _AT_ONCE)
+        except (CacheUnavailable, ServiceUnavailable) as error:
+            raise OutcomeUnknown(
+                "The visibility timeout was stored, but the cache did not confirm it, so the message may stay hidden "
+                "for longer. Try again."
+            ) from error
+        return [one.address for one, outcome in zip(stored, outcomes, strict=True) if outcome is Outcome.DONE]
+
+    async def _shorten(self, queue: Queue, stored: Lease) -> Outcome:
+        ticket = Ticket(stored.address, stored.receive_number)
+        outcome = await self.cache.hide(shard_of(queue), ticket, stored.hidden_until_ms)
+        if stored.hidden_until_ms <= self.clock.now_ms():
+            self.updates.waiters.wake(queue.uid, 1, queue.shard)
+        return outcome
 
     async def _has_epoch(self, queue: Queue, epoch: int) -> bool:
         try:

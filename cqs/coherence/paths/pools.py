@@ -21,29 +21,30 @@ from dataclasses import dataclass
 from functools import partial
 
 from cqs import ids
-from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, Ticket
+from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, State, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
-from cqs.coherence.entries import to_changed_lease, to_previous_lease, to_requeued_lease
+from cqs.coherence.entries import to_changed_lease, to_requeued_lease
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import LOAD_S_MAX, Filler
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.originals import Originals
-from cqs.errors import CacheUnavailable, ServiceUnavailable, StoreUnavailable, after_a_write
+from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.message import Message
 from cqs.pool import unpack_digest
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
+from cqs.store.interface import Lease, Store
 
 WAIT_S, PAUSE_S = 2.0, 0.02
 """For a ready cache or another sender's append: in all, and between two looks."""
 ABANDONED_MS = 10_000
 CANCEL_HOLD_MS = 30_000
 """A message that is being cancelled stays hidden this long, and returns if its delete fails."""
+_REQUEUE_UNCONFIRMED = "The requeue was stored, but the cache did not confirm it, so it may not have taken effect."
 
 
 @dataclass(eq=False, kw_only=True)
@@ -178,24 +179,37 @@ class Pools:
         await self.reserve_keys(queue, [KeyClaim(None, 0)], is_acting=is_acting)
 
     async def requeue(self, queue: Queue, ticket: Ticket, until_ms: int, is_counted: bool) -> Outcome:
-        """Ends a current lease and delays its message; durable when it returns. Where the cache does not know the
-        message, the store's leases decide."""
-        shard = shard_of(queue)
-        try:
-            outcome = await self.cache.postpone(shard, ticket, until_ms, is_counted)
-            (entry,) = await self.cache.lookup(shard, [ticket.address])
-        except CacheUnavailable:
-            outcome, entry = Outcome.GONE, None
-        if outcome is Outcome.STALE:
-            return outcome
-        if outcome is Outcome.GONE or entry is None:
+        """Ends a lease that the caller has fenced, and delays its message; durable when it returns. The store comes
+        first (`cqs.coherence.paths.lease_path`). Where the cache does not know the message, the store's leases
+        decide."""
+        (entry,) = await self.write_path.updates.look_up(queue, [ticket.address])
+        if entry is None:
             return await self.fallback.hide(queue, ticket, until_ms, partial(to_requeued_lease, is_counted=is_counted))
-        self.fallback_leases.discard(shard, [ticket.address])
+        if entry.state is not State.IN_FLIGHT or entry.receive_number != ticket.receive_number:
+            return Outcome.STALE
+        lease = to_requeued_lease(to_changed_lease(entry, until_ms), is_counted)
+        await self.store.lease(queue, [lease])
+        self.fallback_leases.discard(shard_of(queue), [ticket.address])
+        with after_a_write(_REQUEUE_UNCONFIRMED):
+            outcome = await self._postpone(queue, lease, is_counted)
+        if outcome is Outcome.STALE:
+            raise OutcomeUnknown(_REQUEUE_UNCONFIRMED)
         self.waiters.wake(queue.uid, 1, queue.shard)
-        if entry.receive_number == ticket.receive_number:
-            await self.store.lease(queue, [to_changed_lease(entry, until_ms)])
-        elif entry.receive_number > ticket.receive_number and until_ms <= self.clock.now_ms():
-            await self.store.lease(queue, [to_previous_lease(entry, ticket.receive_number, until_ms)])
+        return outcome
+
+    async def _postpone(self, queue: Queue, stored: Lease, is_counted: bool) -> Outcome:
+        """Gives the cache a requeue that the store has. A fill may have brought it already."""
+        shard, ticket = shard_of(queue), Ticket(stored.address, stored.receive_number)
+        try:
+            outcome = await self.cache.postpone(shard, ticket, stored.hidden_until_ms, is_counted)
+            if outcome is Outcome.STALE:
+                (entry,) = await self.cache.lookup(shard, [ticket.address])
+                if entry is not None and entry.receive_number == ticket.receive_number and not entry.first_receive_ms:
+                    return Outcome.DONE
+        except CacheUnavailable:
+            outcome = Outcome.GONE
+        if outcome is Outcome.GONE:
+            return await self.fallback.hide(queue, ticket, stored.hidden_until_ms, lambda _: stored)
         return outcome
 
     async def cancel(self, queue: Queue, addresses: Sequence[int]) -> list[Outcome]:

@@ -13,7 +13,6 @@ from cqs.coherence.entries import to_entry, to_state
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.lost_leases import LostLeases
-from cqs.coherence.recovery.shortened_leases import ShortenedLeases
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -36,7 +35,6 @@ class SuspectCache:
     updates: CacheUpdates
     releases: Releases
     lost_leases: LostLeases
-    shortened_leases: ShortenedLeases
 
     async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
         """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
@@ -55,7 +53,9 @@ class SuspectCache:
         try:
             if may_be_purged and not await self.registry_sync.is_current(queue):
                 return []
-            gone, stored = await self._read_truth(queue, taken) if is_suspect else (set[int](), {})
+            own = [leases[one.address] for one in taken if one.address in leases]
+            gone, stored = await self._read_truth(queue, taken) if is_suspect or own else (set[int](), {})
+            leases = self._forget_ended(queue, own, stored, now_ms) if own else leases
             outrun = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
             left = [one for one in taken if one.address not in gone and one.address not in outrun]
@@ -74,8 +74,6 @@ class SuspectCache:
             if attempt_id:
                 raise ServiceUnavailable from error
             return []
-        if not attempt_id:  # Its repeat may have found the lease ended, and delivered the message.
-            await self.shortened_leases.watch(queue, foreign, leases)
         await self.updates.remove_taken(queue, [one for one in taken if one.address in gone])
         return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
 
@@ -85,6 +83,20 @@ class SuspectCache:
         stored = await self.store.filter_stored(queue, addresses)
         leases = await self.store.leases(queue, addresses)
         return set(addresses) - stored, {lease.address: lease for lease in leases if lease is not None}
+
+    def _forget_ended(
+        self, queue: Queue, own: Sequence[Lease], stored: Mapping[int, Lease], now_ms: int
+    ) -> dict[int, Lease]:
+        """Forgets those of this node's fallback leases that were ended through another node, and returns all that are
+        left. `own` is from before the store was read, so a lease that was changed here since then stays."""
+        shard = shard_of(queue)
+        active = self.fallback_leases.get_active(shard, now_ms)
+        for old in own:
+            new = stored.get(old.address)
+            is_ended = new is not None and new.receive_number == old.receive_number and new.hidden_until_ms <= now_ms
+            if is_ended and active.get(old.address) == old:
+                self.fallback_leases.discard(shard, [old.address])
+        return self.fallback_leases.get_active(shard, now_ms)
 
     async def _renumber(self, queue: Queue, taken: Sequence[Received], stored: Mapping[int, Lease]) -> set[int]:
         """The store keeps the lease with the highest number, so it would ignore one below that of a receive that the

@@ -86,7 +86,6 @@ async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
     hides = [partial(lease_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
     outcomes = await run_concurrently(hides, _AT_ONCE)
     done = [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
-    engine.waiters.wake(queue.uid, sum(until_ms == now_ms for _, until_ms in done), queue.shard)
     with reporting_changes(engine, queue, done):
         await lease_path.store_leases(queue, done)
     return list(map(_to_result, outcomes))

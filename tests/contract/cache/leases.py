@@ -21,6 +21,17 @@ class LeaseRules:
         assert of(await bench.take()) == []
         assert await bench.numbers() == (0, 1, 0)
 
+    async def test_hide_that_may_not_shorten_only_extends(self, bench: CacheBench) -> None:
+        await bench.put(1)
+        received = await bench.take_one()
+        end_ms = received.hidden_until_ms
+
+        for until_ms in (0, end_ms - 1_000, end_ms + 1_000):
+            assert await bench.cache.hide(bench.shard, received.ticket, until_ms, may_shorten=False) is Outcome.DONE
+            (entry,) = await bench.cache.lookup(bench.shard, [1])
+            assert entry is not None
+            assert entry.visible_ms == max(until_ms, end_ms)
+
     async def test_take_gives_no_more_than_asked_for(self, bench: CacheBench) -> None:
         await bench.put(1, 2, 3)
 

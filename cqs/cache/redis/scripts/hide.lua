@@ -2,7 +2,7 @@
 -- Changes when the newest lease of a message ends; a time not after now makes it ready at once. On a standard shard the
 -- newest lease may do so even after it expired. The take that issued it can't be replayed any more (mark).
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.
--- ARGV: address, receive number, until. Returns done|gone|stale.
+-- ARGV: address, receive number, until, may_shorten 1|0. Returns done|gone|stale.
 
 local address, number, ends = ARGV[5], ARGV[6], tonumber(ARGV[7])
 
@@ -20,6 +20,9 @@ else
 end
 if not has_right then
   return 'stale'
+end
+if ARGV[8] == '0' then
+  ends = math.max(ends, m.ends > 0 and m.ends or s.delayed > 0 and tonumber(call('ZSCORE', DUE, address)) or 0)
 end
 -- include: order
 m.mark = 1

@@ -209,15 +209,16 @@ async def test_a_released_message_keeps_the_lease_of_whoever_takes_it_next() -> 
     queue = await bench.create("orders", visibility_ms=HOUR_MS)
     await bench.send(queue, "one")
     (first,) = await bench.receive(queue)
-    lookup = bench.cache.lookup
+    hide, taken = bench.cache.hide, []
 
-    async def somebody_is_faster(*arguments: object) -> object:
-        bench.cache.lookup = lookup  # type: ignore[method-assign]
-        assert await bench.bodies(queue) == ["one"]
-        return await lookup(*arguments)  # type: ignore[arg-type]
+    async def somebody_is_faster(*arguments: object, **named: object) -> object:
+        outcome = await hide(*arguments, **named)  # type: ignore[arg-type]
+        taken.extend(await bench.bodies(queue))
+        return outcome
 
-    bench.cache.lookup = somebody_is_faster  # type: ignore[method-assign, assignment]
+    bench.cache.hide = somebody_is_faster  # type: ignore[method-assign, assignment]
     await change(bench.engine, queue, first.handle, 0)
+    assert taken == ["one"]
     await bench.cache.drop(shard_of(queue))
 
     assert await bench.bodies(queue) == []
