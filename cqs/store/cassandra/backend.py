@@ -87,7 +87,7 @@ class CassandraBackend(Backend):
         return StoreReport(hosts=self.store.session.hosts(), repair=self._repairs.status)
 
     def list_loops(self) -> Sequence[Loop]:
-        return [partial(self._repairs.run, self.store.session.datacenter)]
+        return [partial(self._repairs.run, self.store.session.datacenter), partial(self.store.rescans.run, self.report)]
 
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
         return Gauges(

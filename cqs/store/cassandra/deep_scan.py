@@ -14,7 +14,8 @@ queue is one with more tombstones than that. There each range is read again only
        each day        192 min       24 min    3 min  90 s  new
 
 A message is then found at the next of these ages, or shortly before its retention ends. The progress in a busy queue is
-stored, so that the next leader goes on from there.
+stored, so that the next leader goes on from there. In any queue, the return of a host and the end of a repair have
+the ranges that they concern read again (rescans.py).
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from cqs.store.cassandra.addresses import END_AT, TTL_S_MAX, at_of_ms
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import QUEUES_MAX, TRAIL_MS
+from cqs.store.cassandra.rescans import SLOT_MS, Rescans
 from cqs.store.cassandra.statements import Write, whole
 from cqs.store.cassandra.tombstones import Tombstones
 
@@ -77,6 +79,7 @@ class DeepScans:
     session: Session
     time: EarlierClock
     tombstones: Tombstones
+    rescans: Rescans
     rows: int
 
     def __post_init__(self) -> None:
@@ -100,6 +103,8 @@ class DeepScans:
             (back_at, await self.tombstones.find_end(storage_id, back_at, FEW)),
         ]
         ranges += [one for one in _list_aged(queue, last.began_ms, now_ms) if one[1] > busy_at]
+        overlap_ms = 0 if last is self._progress.get(storage_id) else 2 * SLOT_MS  # Nodes' schedules differ a little.
+        ranges += self.rescans.list_due(queue.created_ms, last.began_ms - overlap_ms, now_ms)
         return Plan(now_ms, is_busy, ranges, last.rows)
 
     async def finish(self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]]) -> None:

@@ -31,6 +31,7 @@ from cqs.store.cassandra.leases import Leases
 from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.rescans import Rescans
 from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.topics import Topics
@@ -57,7 +58,8 @@ class CassandraStore:
         self.marks = LowWaterMarks(self.session, clock, time, tombstones)
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
         self.damage = self.messages.damage
-        deep = DeepScans(self.session, time, tombstones, options.rows)
+        self.rescans = Rescans(clock)
+        deep = DeepScans(self.session, time, tombstones, self.rescans, options.rows)
         self.scanner = Scanner(self.session, self.messages, self.marks, tombstones, deep, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)

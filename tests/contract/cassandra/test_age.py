@@ -22,6 +22,8 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.low_water import LATE_KEPT_MS
 from cqs.store.cassandra.messages import _insert
+from cqs.store.interface import StoreHost, StoreReport
+from cqs.store.repair_status import RepairStatus
 from cqs.testing.clock import ManualClock
 from deploy.cluster.jars import IS_VERSION_4
 from tests.cassandra_server import Ring
@@ -170,6 +172,33 @@ class TestAge(OnCassandra):
         for leader in (other, store, store):
             clock.advance_ms(MINUTE_MS)
             assert await sweep(leader, queue) == [late.address]
+
+    @pytest.mark.parametrize("reason", ["a host returns", "a repair ends", None])
+    async def test_a_write_that_is_30_minutes_late_is_found_by_ten_sweeps_if_there_is_a_reason_to_look(
+        self, store, queue, make, clock, home, traffic, reason
+    ) -> None:
+        nodes = [store, await home.open()]
+
+        def observe(is_up: bool, repaired_ms: int) -> None:
+            hosts = (StoreHost(address="remote", is_up=is_up),)
+            for node in nodes:
+                node.rescans.observe(StoreReport(hosts=hosts, repair=RepairStatus(since_ms=repaired_ms)))
+
+        await traffic.step()
+        observe(True, queue.created_ms)
+        late = make.message()
+        await traffic.step()
+        observe(False, queue.created_ms)
+        clock.advance_ms(29 * MINUTE_MS)
+        assert await sweep(store, queue) == []
+
+        await traffic.write_unannounced(late)
+        observe(reason == "a host returns", clock.now_ms() if reason == "a repair ends" else queue.created_ms)
+        for minute in range(10):
+            clock.advance_ms(MINUTE_MS)
+            found = await sweep(nodes[minute // 5], queue)
+
+        assert found == ([late.address] if reason else [])
 
     async def test_an_announced_late_write_is_found_at_once(self, store, queue, make, traffic) -> None:
         await traffic.step()

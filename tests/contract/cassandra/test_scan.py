@@ -28,6 +28,7 @@ from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.range_read import RangeRead
+from cqs.store.cassandra.rescans import Rescans
 from cqs.store.cassandra.scan import SCAN_AT_ONCE, Scanner
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.tombstones import Tombstones
@@ -85,7 +86,8 @@ def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
     time, tombstones = EarlierClock(session, clock), Tombstones(session, clock, Options())
     marks = LowWaterMarks(session, clock, time, tombstones)
     messages = Messages(session, WriteBatcher(session.write), marks, clock)
-    return Scanner(session, messages, marks, tombstones, DeepScans(session, time, tombstones, ROWS), clock, ROWS)
+    deep = DeepScans(session, time, tombstones, Rescans(clock), ROWS)
+    return Scanner(session, messages, marks, tombstones, deep, clock, ROWS)
 
 
 def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Callable[[], Awaitable[list[int]]]:
