@@ -50,3 +50,5 @@ class StoreScans:
     """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
     scan_in_flight: Callable[[Queue, int], AsyncIterator[list[Stored]]] | None = None
     """The messages that are in flight at a time (ms). None = the store finds them no faster than all others."""
+    incremental_scan: DeepScan | None = None
+    """A deep scan that may leave out what this node's earlier ones have found. None = the store has no such scan."""

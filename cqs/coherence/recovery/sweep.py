@@ -19,6 +19,10 @@ pass begins at once and does not pause between queues:
                a heartbeat when    LEASE_MS when it  PAGE_PAUSE_MS each PAGE messages
                it is back sooner   was the dead one
 
+A backlog that nobody consumes is compared with the cache once in BACKLOG_TRUSTED_S. In between, an incremental scan
+looks only for what is new in the store. Any sign that the cache may have lost a message has all of it compared again: a
+refill, a lower count, another oldest message, a change in what is in flight or in the nodes, or a missing message.
+
 Passes run on the node that maintains the caches of its data centre. An absent shard is filled only if the store has
 messages for it. A shard with ready messages that are missing from its ready queue, so that nobody receives them, is
 refilled. The sweep should put nothing back, so its finds are counted; with two data centres they include messages that
@@ -35,6 +39,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 import structlog
+from cachetools import TTLCache
 
 from cqs import ids
 from cqs.cache.interface import QueueCache, Residency, Sight
@@ -53,7 +58,7 @@ from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
-from cqs.store.scans import StoreScans
+from cqs.store.scans import DeepScan, StoreScans
 from cqs.util.tasks import report_failure, report_success
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
@@ -67,7 +72,27 @@ MISSING_MAX = 100_000
 """Missing messages of a queue that are remembered; the rest are found by the next pass."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its queue is swept before."""
+BACKLOG_MIN = 100
+"""Fewer messages are compared with the cache in every pass."""
+BACKLOG_TRUSTED_S, BACKLOGS_MAX = 1_800.0, 20_000
 _log = structlog.get_logger("cqs.sweep")
+
+
+@dataclass(slots=True)
+class _Backlog:
+    """A shard whose messages were all found in the cache: its latest snapshot, and the nodes that were alive."""
+
+    snapshot: Sight
+    incarnations: set[str]
+
+    def is_untouched(self, snapshot: Sight, incarnations: set[str]) -> bool:
+        """Whether messages have at most been added since, as far as a snapshot can tell."""
+        old, new = self.snapshot.counts, snapshot.counts
+        return (
+            (self.snapshot.state, self.incarnations) == (snapshot.state, incarnations)
+            and (old.oldest_ms, old.in_flight) == (new.oldest_ms, new.in_flight)
+            and old.ready + old.delayed <= new.ready + new.delayed
+        )
 
 
 @dataclass(eq=False, kw_only=True)
@@ -98,6 +123,7 @@ class Sweep:
         self.unseen: Sequence[Queue] = ()
         """The queues that nobody has looked at since this node made a cold start."""
         self._incarnations: set[str] = set()
+        self._backlogs: TTLCache[int, _Backlog] = TTLCache(BACKLOGS_MAX, BACKLOG_TRUSTED_S, self.clock.monotonic_s)
 
     async def run(self) -> None:
         """Runs for ever; returns at once on a standalone node."""
@@ -192,7 +218,7 @@ class Sweep:
         elif snapshot.state.residency is Residency.ABSENT:
             await self._check_absent(queue)
         else:
-            return await self._find_missing(queue, _find_end(snapshot))
+            return await self._check_ready(queue, snapshot)
         return []
 
     async def _check_absent(self, queue: Queue) -> None:
@@ -209,10 +235,26 @@ class Sweep:
                 return
             await self.clock.sleep(PAGE_PAUSE_MS * len(page) / PAGE / 1_000)
 
-    async def _find_missing(self, queue: Queue, end: int) -> list[int]:
+    async def _check_ready(self, queue: Queue, snapshot: Sight) -> list[int]:
+        """Returns the addresses that are missing from the shard."""
+        storage_id, incarnations, counts = queue.storage_id, self._incarnations, snapshot.counts
+        backlog = self._backlogs.get(storage_id)
+        if self.scans.incremental_scan and backlog and backlog.is_untouched(snapshot, incarnations):
+            backlog.snapshot = snapshot
+            missing = await self._find_missing(queue, self.scans.incremental_scan, _find_end(snapshot))
+        else:
+            self._backlogs.pop(storage_id, None)
+            missing = await self._find_missing(queue, self.scans.deep_scan, _find_end(snapshot))
+            if counts.ready + counts.delayed + counts.in_flight >= BACKLOG_MIN:
+                self._backlogs[storage_id] = _Backlog(snapshot, incarnations)
+        if len(missing) >= MISSING_MAX or self.expiry.is_behind(queue):
+            self._backlogs.pop(storage_id, None)
+        return missing
+
+    async def _find_missing(self, queue: Queue, scan: DeepScan, end: int) -> list[int]:
         missing: list[int] = []
         count = 0
-        async for page in self.scans.deep_scan(queue, end=end):
+        async for page in scan(queue, end=end):
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
             expired = [one.address for one in page if one.sent_ms <= oldest_ms]
@@ -234,14 +276,18 @@ class Sweep:
             for start in range(0, len(addresses), RECHECK_BATCH):
                 (snapshot,) = await self.cache.survey([shard])
                 if shard in self.dirty or snapshot is None or snapshot.state.residency is not Residency.READY:
+                    self._backlogs.pop(queue.storage_id, None)
                     return
                 batch = [one for one in addresses[start : start + RECHECK_BATCH] if one < _find_end(snapshot)]
                 missing = await self._filter_uncached(queue, batch)
+                if missing:
+                    self._backlogs.pop(queue.storage_id, None)
                 due = await self.entries.filter_intact(queue, missing)
                 if due:
                     await self._put_back(queue, due)
             report_success(queue.name)
         except Exception as error:
+            self._backlogs.pop(queue.storage_id, None)
             self.problem = report_failure(error, queue.name, retry_s=RETRY_S)
 
     async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:

@@ -81,7 +81,12 @@ class CassandraBackend(Backend):
 
     def build_scans(self) -> StoreScans:
         takeovers = self.store.takeovers
-        return StoreScans(self.store.deep_scan, filter_confirmed=takeovers.certain, read_underreplicated=takeovers.seek)
+        return StoreScans(
+            self.store.deep_scan,
+            filter_confirmed=takeovers.certain,
+            read_underreplicated=takeovers.seek,
+            incremental_scan=self.store.incremental_scan,
+        )
 
     def report(self) -> StoreReport:
         return StoreReport(hosts=self.store.session.hosts(), repair=self._repairs.status)

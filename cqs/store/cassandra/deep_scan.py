@@ -16,6 +16,9 @@ queue is one with more tombstones than that. There each range is read again only
 A message is then found at the next of these ages, or shortly before its retention ends. The progress in a busy queue is
 stored, so that the next leader goes on from there. In any queue, the return of a host and the end of a repair have
 the ranges that they concern read again (rescans.py).
+
+An incremental scan is for a backlog that nobody consumes. It leaves out the places where the last scan found messages,
+and hands them on to the next. It goes by the ages, and looks back only once in FULL_MINUTES.
 """
 
 from __future__ import annotations
@@ -70,6 +73,8 @@ class Plan(NamedTuple):
     is_busy: bool
     ranges: list[Range]
     rows: dict[int, list[Range]]
+    skipped: Progress | None = None
+    """The last scan, if its finds are handed on without being read."""
 
 
 @dataclass(eq=False)
@@ -85,8 +90,8 @@ class DeepScans:
     def __post_init__(self) -> None:
         self._progress: LRUCache[int, Progress] = LRUCache(QUEUES_MAX)
 
-    async def plan(self, queue: Queue) -> Plan:
-        """For a deep scan that begins now."""
+    async def plan(self, queue: Queue, *, is_incremental: bool = False) -> Plan:
+        """The plan of a deep scan that begins now. It is incremental only if this node made the last scan."""
         await self.time.look()
         now_ms, storage_id = self.time.now_ms(), queue.storage_id
         oldest_at = at_of_ms(max(queue.created_ms, now_ms - TTL_S_MAX * 1_000) - TRAIL_MS)
@@ -95,20 +100,24 @@ class DeepScans:
         last = await self._read_progress(storage_id) if is_busy else self._progress.get(storage_id)
         if last is None:
             return Plan(now_ms, is_busy, [(oldest_at, END_AT)], {})
+        is_own, minutes = last is self._progress.get(storage_id), _longest_period(last.began_ms, now_ms)
+        overlap_ms = 0 if is_own else 2 * SLOT_MS  # Nodes' schedules differ a little.
+        ranges = self.rescans.list_due(queue.created_ms, last.began_ms - overlap_ms, now_ms)
+        ranges.append((min(last.resume_at, at_of_ms(now_ms - TRAIL_MS)), END_AT))
+        aged = _list_aged(queue, last.began_ms, now_ms)
+        if is_incremental and is_own and minutes < FULL_MINUTES:
+            return Plan(now_ms, is_busy, ranges + [one for one in aged if one[1] > oldest_at], {}, skipped=last)
         back_at = oldest_at
-        if storage_id in self._progress and (minutes := _longest_period(last.began_ms, now_ms)) < FULL_MINUTES:
+        if storage_id in self._progress and minutes < FULL_MINUTES:
             back_at = max(oldest_at, at_of_ms(min(last.began_ms, now_ms) - LOOK_BACK_PERIODS * minutes * MINUTE_MS))
-        ranges = [
-            (min(last.resume_at, at_of_ms(now_ms - TRAIL_MS)), END_AT),
-            (back_at, await self.tombstones.find_end(storage_id, back_at, FEW)),
-        ]
-        ranges += [one for one in _list_aged(queue, last.began_ms, now_ms) if one[1] > busy_at]
-        overlap_ms = 0 if last is self._progress.get(storage_id) else 2 * SLOT_MS  # Nodes' schedules differ a little.
-        ranges += self.rescans.list_due(queue.created_ms, last.began_ms - overlap_ms, now_ms)
+        ranges.append((back_at, await self.tombstones.find_end(storage_id, back_at, FEW)))
+        ranges += [one for one in aged if one[1] > busy_at]
         return Plan(now_ms, is_busy, ranges, last.rows)
 
     async def finish(self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]]) -> None:
         """The plan was read up to `end_at`, and had messages in these ranges. May also raise OutcomeUnknown."""
+        for row, ranges in plan.skipped.rows.items() if plan.skipped else ():
+            found[row] = merge_ranges([*ranges, *found.get(row, ())], END_AT)
         progress = Progress(plan.began_ms, min(end_at, at_of_ms(plan.began_ms - TRAIL_MS)), found)
         self._progress[queue.storage_id] = progress
         if plan.is_busy:

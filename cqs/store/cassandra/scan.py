@@ -129,9 +129,9 @@ class Scanner:
         async for page in _merge(await self._open_rows(queue, start, end), end, self._reads):
             yield page
 
-    async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
+    async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
         """As `scan`, in the ranges that deep_scan.py chooses."""
-        plan, end_at = await self.deep.plan(queue), ids.key_of(end - 1) + 1
+        plan, end_at = await self.deep.plan(queue, is_incremental=is_incremental), ids.key_of(end - 1) + 1
         cursors = [
             _RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0))
             for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items()
@@ -150,9 +150,9 @@ class Scanner:
             await self.deep.finish(queue, plan, ids.key_of(end), dict(found))
 
     async def _narrow_plan(self, queue: Queue, plan: Plan, end_at: int) -> dict[int, list[Range]]:
-        """By row, the ranges of the plan that may hold messages, and in a busy queue those of the late arrivals."""
+        """By row, the ranges of the plan that may hold messages, and of late arrivals unless it looks back."""
         ranges = {row: list(plan.rows.get(row, ())) for row in range(self.rows)}
-        for address in await self.marks.list_late(queue) if plan.is_busy else ():
+        for address in await self.marks.list_late(queue) if plan.is_busy or plan.skipped else ():
             ranges.setdefault(ids.row_of(address), []).append((ids.key_of(address), ids.key_of(address) + 1))
         for start_at, stop_at in merge_ranges(plan.ranges, end_at):
             low = start_at

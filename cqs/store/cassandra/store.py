@@ -216,6 +216,11 @@ class CassandraStore:
         self._check_open()
         return self.scanner.scan_deep(queue, end)
 
+    def incremental_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
+        """A `deep_scan` that may leave out what this node's earlier ones have found."""
+        self._check_open()
+        return self.scanner.scan_deep(queue, end, is_incremental=True)
+
     async def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
         self._check_open()
         for queue, start in starts:

@@ -20,6 +20,7 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms
+from cqs.store.cassandra.deep_scan import FULL_MINUTES
 from cqs.store.cassandra.low_water import LATE_KEPT_MS
 from cqs.store.cassandra.messages import _insert
 from cqs.store.interface import StoreHost, StoreReport
@@ -199,6 +200,27 @@ class TestAge(OnCassandra):
             found = await sweep(nodes[minute // 5], queue)
 
         assert found == ([late.address] if reason else [])
+
+    @pytest.mark.parametrize("steps", [0, 1], ids=["quiet", "busy"])
+    async def test_incremental_scans_read_only_what_is_new_and_forget_nothing(
+        self, store, queue, make, clock, home, traffic, steps
+    ) -> None:
+        for _ in range(steps):
+            await traffic.step()
+        await store.append(queue, backlog := make.messages(300))
+        clock.advance_ms(2 * FULL_MINUTES * MINUTE_MS - clock.now_ms() % (FULL_MINUTES * MINUTE_MS))
+        await sweep(store, queue)
+        late, read = make.message(), []
+
+        for minute in range(8):
+            clock.advance_ms(MINUTE_MS)
+            if minute == 2:
+                await traffic.write_unannounced(late)
+            read += [one.address async for page in store.incremental_scan(queue) for one in page]
+
+        assert read == [late.address]
+        for leader in (await home.open(), store):
+            assert await sweep(leader, queue) == addresses_of([*backlog, late])
 
     async def test_an_announced_late_write_is_found_at_once(self, store, queue, make, traffic) -> None:
         await traffic.step()

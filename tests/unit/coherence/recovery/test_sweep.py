@@ -7,12 +7,14 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Sequence
 
 import msgspec
+import pytest
 from structlog.testing import capture_logs
 
 from cqs.cache.interface import Sight
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.recovery.sweep import MISSING_MS, PASS_MS, POLL_MS, QUEUE_PAUSE_MS
+from cqs.coherence.recovery.sweep import BACKLOG_MIN, BACKLOG_TRUSTED_S, MISSING_MS, PASS_MS, POLL_MS, QUEUE_PAUSE_MS
 from cqs.errors import CacheUnavailable
+from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import PERIOD_MS, Node
@@ -329,3 +331,76 @@ async def test_a_shard_whose_line_misses_messages_is_filled_anew() -> None:
     assert reasons == ["missing from its ready queue: 1"]
     assert (await town.cache.state(shard_of(queue))).epoch != epoch
     assert await a.bodies(queue) == ["one"]
+
+
+async def one_with_a_backlog() -> tuple[Town, Bench, Queue, list[int]]:
+    """A swept backlog in a store that has an incremental scan, and all the addresses that scans have read."""
+    town, read = Town(), list[int]()
+    a = await town.node("a")
+    await town.node("b")
+    await town.beat()
+    queue = await a.create("orders")
+    for _ in range(BACKLOG_MIN + 1):
+        await a.send(queue, "waits")
+
+    async def scan(one: Queue, start: int = 0, **_: int) -> AsyncIterator[list[Stored]]:
+        async for page in town.store.scan(one, start):
+            read.extend(stored.address for stored in page)
+            yield page
+
+    object.__setattr__(a.engine.scans, "deep_scan", scan)
+    object.__setattr__(a.engine.scans, "incremental_scan", lambda one, **_: scan(one, max(read) + 1))
+    await sleeping(a.engine, no_pause, a.engine.coherence.sweep.run_pass())
+    return town, a, queue, read
+
+
+async def test_a_backlog_that_rests_or_grows_is_read_once() -> None:
+    _, a, queue, read = await one_with_a_backlog()
+
+    for number in range(8):
+        if number % 2:
+            await a.send(queue, "more")
+        await sleeping(a.engine, no_pause, a.engine.coherence.sweep.run_pass())
+
+    assert len(read) == (await a.counts(queue)).ready
+
+
+@pytest.mark.parametrize("event", ["loss", "refill", "receive", "restart", "time"])
+async def test_a_backlog_is_read_again_when_the_cache_may_have_lost_some_of_it(event: str) -> None:
+    town, a, queue, read = await one_with_a_backlog()
+    sweep = a.engine.coherence.sweep
+    if event == "loss":
+        await sweep.repair.remove_gone(shard_of(queue), [read[50]])
+    elif event == "refill":
+        await town.cache.drop(shard_of(queue))
+        sweep.filler.start(queue)
+    elif event == "receive":
+        await a.receive(queue)
+    elif event == "restart":
+        town.clock.advance_ms(1)
+        await town.node("b")
+    else:
+        await run_for(town, a, sweep.run_full_passes(), int(BACKLOG_TRUSTED_S * 1_000) + 2 * PASS_MS)
+    await town.beat()
+    await a.engine.background.drain()
+    sweep.check_members()
+
+    await sleeping(a.engine, no_pause, sweep.run_pass())
+
+    assert read.count(read[0]) == 2
+
+
+async def test_a_message_behind_a_backlog_is_found_again_if_it_could_not_be_put_back() -> None:
+    town, a, queue, _ = await one_with_a_backlog()
+    sweep = a.engine.coherence.sweep
+    await town.store.append(queue, [Message(address=a.engine.addresses.next(), body="x", sent_ms=town.clock.now_ms())])
+
+    async def pause(ms: int) -> None:
+        if ms == MISSING_MS:
+            town.cache.fail("survey", CacheUnavailable("by the test"), times=1)
+
+    await sleeping(a.engine, pause, sweep.run_pass())
+    assert sweep.found == 0
+    await sleeping(a.engine, no_pause, sweep.run_pass())
+
+    assert sweep.found == 1
