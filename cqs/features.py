@@ -69,6 +69,7 @@ ENCRYPTED_MESSAGES = Feature(
 
 POLICY_CONDITIONS = Feature("policy conditions", "The conditions of this policy need", 1, False, ())
 SENTINELS = Feature("sentinels", "Sentinels need", 1, False, ())
+SURVIVOR_LISTS = Feature("survivor lists", "Survivor lists need", 1, False, ("Survivors.addresses", "Survivors.end_at"))
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

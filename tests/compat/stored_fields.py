@@ -15,12 +15,16 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.import_checkpoints import _Record
 from cqs.sharding.server_list import ServerList
+from cqs.store.cassandra.survivors import Survivors
 from cqs.store.global_store import QueueChange
 from cqs.store.interface import Lease, MoveTask
 from cqs.store.rows import _Meta
 from cqs.topic import Topic
 
-ROOTS = (Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record)
+ROOTS = (
+    Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record,
+    Survivors,
+)  # fmt: skip
 
 
 def list_fields(*roots: type) -> set[str]:

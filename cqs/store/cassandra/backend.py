@@ -55,7 +55,7 @@ class CassandraBackend(Backend):
         self._options = build_options(config.backends)
         self.location = f"Cassandra at {', '.join(self._options.hosts)}"
         self.mark = ServedMark(resolve_data_dir(config.storage), f"{self.location}, keyspace {self._options.keyspace}")
-        self.store = CassandraStore(self._options, clock)
+        self.store = CassandraStore(self._options, clock, self.require)
         ask = partial(repair_history.ask_one_replica, self.store.session)
         self._repairs = RepairWatch(self.store, clock, partial(repair_history.read_status, ask, self._options.keyspace))
 

@@ -17,18 +17,24 @@ A message is then found at the next of these ages, or shortly before its retenti
 stored, so that the next leader goes on from there. In any queue, the return of a host and the end of a repair have
 the ranges that they concern read again (rescans.py).
 
+Messages that were found among many tombstones are looked up by address from then on (survivors.py).
+
 An incremental scan is for a backlog that nobody consumes. It leaves out the places where the last scan found messages,
 and hands them on to the next. It goes by the ages, and looks back only once in FULL_MINUTES.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from cachetools import LRUCache
 
+from cqs import ids
+from cqs.errors import UnsupportedOperation
+from cqs.features import SURVIVOR_LISTS, Feature, require_nothing
 from cqs.limits import RETENTION_S_MAX
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
@@ -38,6 +44,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import QUEUES_MAX, TRAIL_MS
 from cqs.store.cassandra.rescans import SLOT_MS, Rescans
 from cqs.store.cassandra.statements import Write, whole
+from cqs.store.cassandra.survivors import Survivors, choose_survivors, save_survivors
 from cqs.store.cassandra.tombstones import Tombstones
 
 MINUTE_MS, DAY_MS = 60_000, 86_400_000
@@ -55,24 +62,28 @@ Range = tuple[int, int]
 
 
 class Progress(NamedTuple):
-    """What a complete deep scan leaves to the next: all rows from `resume_at` on, and more ranges of some `rows`."""
+    """What a complete deep scan leaves to the next: all rows from `resume_at` on, more ranges of some `rows`, and
+    the `survivors` of some."""
 
     began_ms: int
     resume_at: int
     rows: dict[int, list[Range]]
+    survivors: dict[int, Survivors]
 
     def get_first_at(self, row: int) -> int:
         """The row held no message below this."""
-        return min([self.resume_at, *(start_at for start_at, _ in self.rows.get(row, ()))])
+        listed = self.survivors[row].addresses[:1] if row in self.survivors else []
+        return min([self.resume_at, *map(ids.key_of, listed), *(start_at for start_at, _ in self.rows.get(row, ()))])
 
 
 class Plan(NamedTuple):
-    """What a deep scan reads: `ranges` in all rows, and more in some `rows`. They may overlap."""
+    """What a deep scan reads: `ranges` in all rows, more in some `rows`, and `survivors`. They may overlap."""
 
     began_ms: int
     is_busy: bool
     ranges: list[Range]
     rows: dict[int, list[Range]]
+    survivors: dict[int, Survivors]
     skipped: Progress | None = None
     """The last scan, if its finds are handed on without being read."""
 
@@ -86,12 +97,14 @@ class DeepScans:
     tombstones: Tombstones
     rescans: Rescans
     rows: int
+    require: Callable[[Feature], Awaitable[None]] = require_nothing
 
     def __post_init__(self) -> None:
         self._progress: LRUCache[int, Progress] = LRUCache(QUEUES_MAX)
 
     async def plan(self, queue: Queue, *, is_incremental: bool = False) -> Plan:
-        """The plan of a deep scan that begins now. It is incremental only if this node made the last scan."""
+        """The plan of a deep scan that begins now. It is incremental only if this node made the last scan, and few
+        messages have come and gone since."""
         await self.time.look()
         now_ms, storage_id = self.time.now_ms(), queue.storage_id
         oldest_at = at_of_ms(max(queue.created_ms, now_ms - TTL_S_MAX * 1_000) - TRAIL_MS)
@@ -99,31 +112,49 @@ class DeepScans:
         is_busy = busy_at < END_AT
         last = await self._read_progress(storage_id) if is_busy else self._progress.get(storage_id)
         if last is None:
-            return Plan(now_ms, is_busy, [(oldest_at, END_AT)], {})
+            return Plan(now_ms, is_busy, [(oldest_at, END_AT)], {}, {})
         is_own, minutes = last is self._progress.get(storage_id), _longest_period(last.began_ms, now_ms)
         overlap_ms = 0 if is_own else 2 * SLOT_MS  # Nodes' schedules differ a little.
         ranges = self.rescans.list_due(queue.created_ms, last.began_ms - overlap_ms, now_ms)
         ranges.append((min(last.resume_at, at_of_ms(now_ms - TRAIL_MS)), END_AT))
         aged = _list_aged(queue, last.began_ms, now_ms)
+        if is_incremental and is_busy:
+            is_incremental = await self.tombstones.find_end(storage_id, last.resume_at, FEW) == END_AT
         if is_incremental and is_own and minutes < FULL_MINUTES:
-            return Plan(now_ms, is_busy, ranges + [one for one in aged if one[1] > oldest_at], {}, skipped=last)
+            return Plan(now_ms, is_busy, ranges + [one for one in aged if one[1] > oldest_at], {}, {}, skipped=last)
         back_at = oldest_at
         if storage_id in self._progress and minutes < FULL_MINUTES:
             back_at = max(oldest_at, at_of_ms(min(last.began_ms, now_ms) - LOOK_BACK_PERIODS * minutes * MINUTE_MS))
         ranges.append((back_at, await self.tombstones.find_end(storage_id, back_at, FEW)))
         ranges += [one for one in aged if one[1] > busy_at]
-        return Plan(now_ms, is_busy, ranges, last.rows)
+        return Plan(now_ms, is_busy, ranges, last.rows, last.survivors)
 
-    async def finish(self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]]) -> None:
-        """The plan was read up to `end_at`, and had messages in these ranges. May also raise OutcomeUnknown."""
-        for row, ranges in plan.skipped.rows.items() if plan.skipped else ():
-            found[row] = merge_ranges([*ranges, *found.get(row, ())], END_AT)
-        progress = Progress(plan.began_ms, min(end_at, at_of_ms(plan.began_ms - TRAIL_MS)), found)
-        self._progress[queue.storage_id] = progress
+    async def finish(
+        self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]], firsts: dict[int, list[int]]
+    ) -> None:
+        """Records that the plan was read up to `end_at`, and had messages in the ranges `found`. `firsts` has each
+        row's first addresses, as `choose_survivors` needs them. May also raise OutcomeUnknown."""
+        storage_id, resume_at = queue.storage_id, min(end_at, at_of_ms(plan.began_ms - TRAIL_MS))
+        chosen: dict[int, Survivors] = {}
+        if plan.skipped:
+            for row, ranges in plan.skipped.rows.items():
+                found[row] = merge_ranges([*ranges, *found.get(row, ())], END_AT)
+        elif plan.is_busy:
+            for row, addresses in firsts.items():
+                if listed := await choose_survivors(self.tombstones, storage_id, addresses, resume_at):
+                    chosen[row] = listed
+                    found[row] = [(max(low, listed.end_at), high) for low, high in found[row] if high > listed.end_at]
+        progress = Progress(plan.began_ms, resume_at, found, plan.skipped.survivors if plan.skipped else chosen)
+        self._progress[storage_id] = progress
         if plan.is_busy:
             values = {_BEGAN_ROW: plan.began_ms} | {row: progress.get_first_at(row) for row in range(self.rows)}
-            key = to_progress_key(self.session, queue.storage_id)
+            key = to_progress_key(self.session, storage_id)
             await self.session.write([Write(cql.SAVE_MARK, (*key, *one, RETENTION_S_MAX)) for one in values.items()])
+        if chosen:
+            with suppress(UnsupportedOperation):  # An older leader would not add the late writes that it finds.
+                await self.require(SURVIVOR_LISTS)
+                for row, listed in chosen.items():
+                    await save_survivors(self.session, storage_id, row, listed)
 
     async def find_floors(self, queue: Queue) -> dict[int, int]:
         """By row, an `at` below which deep scans found no message, expired or not, although they looked again at the
@@ -141,7 +172,7 @@ class DeepScans:
         if len(stored) < self.rows or began_ms <= (own.began_ms if own else 0):
             return own
         resume_at = max(stored.values())
-        return Progress(began_ms, resume_at, {row: [(at, resume_at)] for row, at in stored.items()})
+        return Progress(began_ms, resume_at, {row: [(at, resume_at)] for row, at in stored.items()}, {})
 
 
 def to_progress_key(session: Session, storage_id: int) -> tuple[str, int]:

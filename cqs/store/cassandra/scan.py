@@ -12,7 +12,7 @@ while they come quickly.
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
@@ -35,6 +35,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages, to_stored
 from cqs.store.cassandra.range_read import RangeRead
+from cqs.store.cassandra.survivors import SURVIVORS_MAX, Survivors, read_survivors
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
 
@@ -132,11 +133,12 @@ class Scanner:
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
         """As `scan`, in the ranges that deep_scan.py chooses."""
         plan, end_at = await self.deep.plan(queue, is_incremental=is_incremental), ids.key_of(end - 1) + 1
-        cursors = [
-            _RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0))
-            for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items()
-            if (merged := merge_ranges(ranges, end_at))
-        ]
+        cursors, firsts = list[_RowCursor](), defaultdict[int, list[int]](list)
+        for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items():
+            if merged := merge_ranges(ranges, end_at):
+                cursors.append(_RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0)))
+            if row in plan.survivors and (listed := _list_outside(plan.survivors[row].addresses, merged)):
+                cursors.append(_RowCursor(self._look_up(queue, listed, ids.END), listed[0]))
         found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
         async for page in _merge(cursors, end, self._reads):
             for one in page:  # Messages with few tombstones between them share a range.
@@ -145,9 +147,11 @@ class Scanner:
                     near[row] = await self.tombstones.find_end(queue.storage_id, found[row][-1][1], FEW)
                 start_at = found[row].pop()[0] if at < near[row] else at
                 found[row].append((start_at, at + 1))
+                if len(firsts[row]) <= SURVIVORS_MAX:
+                    firsts[row].append(one.address)
             yield page
         with suppress(StoreUnavailable, OutcomeUnknown):  # The next leader would only read more.
-            await self.deep.finish(queue, plan, ids.key_of(end), dict(found))
+            await self.deep.finish(queue, plan, ids.key_of(end), dict(found), firsts)
 
     async def _narrow_plan(self, queue: Queue, plan: Plan, end_at: int) -> dict[int, list[Range]]:
         """By row, the ranges of the plan that may hold messages, and of late arrivals unless it looks back."""
@@ -241,6 +245,13 @@ class Scanner:
         the mark goes on beyond `end`, since it moves the mark to the first message that it finds."""
         start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
         end_at = ids.key_of((end if start else ids.END) - 1) + 1
+        is_at_mark = not start
+        if is_at_mark and (survivors := await self._find_survivors(queue, row, start_at)):
+            listed = {one for one in survivors.addresses if ids.key_of(one) >= start_at}
+            listed.update(self.marks.late(queue, row, survivors.end_at))
+            start_at, is_at_mark = survivors.end_at, False
+            async for page, read_to in self._look_up(queue, sorted(listed), ids.pack(start_at, 0)):
+                yield page, read_to
         walk = RangeRead(
             self.session,
             self.clock,
@@ -252,8 +263,8 @@ class Scanner:
             find_end=partial(self.tombstones.find_end, queue.storage_id),
             profile=self.profile,
         )
-        is_at_mark, limit_at, size = not start, self.marks.limit(), ROW_PAGE_MIN
-        if is_at_mark and (late := await self._read_late(queue, row)):
+        limit_at, size = self.marks.limit(), ROW_PAGE_MIN
+        if is_at_mark and (late := await self._read_late(queue, row, start_at)):
             yield late, late[-1].address + 1
         if walk.is_over:
             yield [], ids.END
@@ -268,11 +279,31 @@ class Scanner:
             del found  # A scan suspends a hundred of these.
             yield page, ids.END if walk.is_over else page[-1].address + 1 if page else ids.pack(walk.read_to, 0)
 
-    async def _read_late(self, queue: Queue, row: int) -> list[Stored]:
-        late = self.marks.late(queue, row)
+    async def _find_survivors(self, queue: Queue, row: int, floor_at: int) -> Survivors | None:
+        """The row's list, if it spares a read from the floor many tombstones. A read of all data centres uses none,
+        since a list knows only of this one's messages."""
+        if self.profile != PLAIN or await self.tombstones.find_end(queue.storage_id, floor_at) == END_AT:
+            return None
+        survivors = await read_survivors(self.session, queue.storage_id, row)
+        return survivors if survivors and survivors.end_at > floor_at else None
+
+    async def _look_up(self, queue: Queue, addresses: list[int], end: int) -> AsyncIterator[tuple[list[Stored], int]]:
+        """Pages as of `_read_row`, for a row that has no other messages below `end`."""
+        for part in cql.split_keys(addresses):
+            yield await self.messages.describe(queue.storage_id, part), part[-1] + 1
+        yield [], end
+
+    async def _read_late(self, queue: Queue, row: int, floor_at: int) -> list[Stored]:
+        late = self.marks.late(queue, row, floor_at)
         found = await self.messages.describe(queue.storage_id, late) if late else []
         self.marks.miss_late(queue, row, list(set(late).difference(map(_ADDRESS, found))))
         return found
+
+
+def _list_outside(addresses: list[int], ranges: list[Range]) -> list[int]:
+    """The addresses that lie in none of these merged ranges."""
+    bounds = [at for one in ranges for at in one]
+    return [address for address in addresses if bisect_right(bounds, ids.key_of(address)) % 2 == 0]
 
 
 async def _merge(cursors: list[_RowCursor], end: int, reads: asyncio.Semaphore) -> AsyncIterator[list[Stored]]:

@@ -165,6 +165,8 @@ READ_GRACES = _read(
 SAVE_MARK = _write("INSERT INTO low_water_marks (datacenter, queue_id, row, mark_at) VALUES (?, ?, ?, ?) USING TTL ?")
 READ_MARKS = _read("SELECT row, mark_at FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
 DROP_MARKS = _write("DELETE FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
+SAVE_SURVIVORS = _write("INSERT INTO nodes (datacenter, node, definition) VALUES (?, '', ?) USING TTL ?")
+READ_SURVIVORS = _read("SELECT definition FROM nodes WHERE datacenter = ? AND node = ''")
 INSERT_LATE = _write("INSERT INTO late_arrivals (queue_id, row, at, incarnation) VALUES (?, ?, ?, ?) USING TIMESTAMP ?")
 DELETE_LATE = _write("DELETE FROM late_arrivals USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at > ? AND at < ?")
 READ_LATE = _read("SELECT row, at, incarnation FROM late_arrivals WHERE queue_id = ?")

@@ -8,12 +8,13 @@ purged meanwhile) and deletes in that order, a scan joins messages with leases.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable, after_a_write
+from cqs.features import Feature, require_nothing
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import checkpoints, schema
@@ -46,7 +47,9 @@ _IN_PART = "The first step of this write was done, but the rest was not confirme
 class CassandraStore:
     """A `Store` in a keyspace. Belongs to one event loop; can be opened once."""
 
-    def __init__(self, options: Options, clock: Clock) -> None:
+    def __init__(
+        self, options: Options, clock: Clock, require: Callable[[Feature], Awaitable[None]] = require_nothing
+    ) -> None:
         self._options = options
         self._clock = clock
         self._is_open = False
@@ -59,7 +62,7 @@ class CassandraStore:
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
         self.damage = self.messages.damage
         self.rescans = Rescans(clock)
-        deep = DeepScans(self.session, time, tombstones, self.rescans, options.rows)
+        deep = DeepScans(self.session, time, tombstones, self.rescans, options.rows, require)
         self.scanner = Scanner(self.session, self.messages, self.marks, tombstones, deep, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)

@@ -15,6 +15,7 @@ from dataclasses import replace
 import pytest
 
 from cqs import ids
+from cqs.features import Feature
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
@@ -23,6 +24,7 @@ from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.deep_scan import FULL_MINUTES
 from cqs.store.cassandra.low_water import LATE_KEPT_MS
 from cqs.store.cassandra.messages import _insert
+from cqs.store.cassandra.survivors import read_survivors
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
 from cqs.testing.clock import ManualClock
@@ -48,14 +50,17 @@ class Traffic:
         self.deleted: list[int] = []
         self.passed: list[int] = []
 
-    async def step(self) -> None:
-        """64 seconds."""
+    async def step(self, waiting: int = 0) -> list[int]:
+        """Runs for 64 seconds. Leaves so many messages of each burst, and returns their addresses."""
+        left = []
         for _ in range(TURNS_PER_STEP):
             await self._store.append(self._queue, messages := self._make.messages(BURST))
+            left += [messages.pop(number * BURST // waiting).address for number in range(waiting)]
             await self._store.delete(self._queue, addresses_of(messages))
             self.deleted += map(ids.key_of, addresses_of(messages))
             await self._store.swept()
             self._clock.advance_ms(TURN_MS)
+        return left
 
     async def write_unannounced(self, message: Message) -> None:
         await self._store.session.write([_insert(self._queue.storage_id, 0, message, self._clock.now_ms())])
@@ -110,6 +115,92 @@ class TestAge(OnCassandra):
 
         assert len(traffic.deleted) <= sum(traffic.passed) < 5 * len(traffic.deleted)
         assert await sweep(await home.open(), queue) == [kept.address]
+
+    async def test_sweeps_pass_a_tombstone_a_few_times_while_2_percent_of_the_messages_wait(self, queue, home, traffic):
+        leader, waiting = traffic.watch(await home.open()), []
+        for _ in range(15):
+            waiting += await traffic.step(waiting=3)
+            assert await sweep(leader, queue) == waiting
+
+        assert sum(traffic.passed) < 5 * len(traffic.deleted)
+
+    @pytest.mark.parametrize("waiting", [0, 3])
+    async def test_a_refill_skips_the_tombstones_behind_waiting_messages(
+        self, store, queue, make, home, traffic, waiting
+    ):
+        await store.append(queue, first := make.messages(2))
+        late, kept = make.message(), []
+        for _ in range(5):
+            kept += await traffic.step(waiting)
+        await sweep(store, queue)
+        await store.delete(queue, [first[1].address])
+        await store.append(queue, [late, new := make.message()])
+        node, expected = traffic.watch(await home.open()), [first[0].address, late.address, *kept, new.address]
+
+        assert await held(node, queue) == expected
+        assert sum(traffic.passed) <= 3 * BURST
+        for limit in (1, 30, 100):
+            assert [one.address for one in await node.head(queue, 0, limit)] == expected[:limit]
+        assert node.marks.floor(queue, 0) <= ids.key_of(first[0].address), "older versions go by the mark alone"
+
+    @pytest.mark.parametrize(
+        "damage",
+        [
+            "DELETE FROM low_water_marks WHERE datacenter = '{key}' AND queue_id = {id}",
+            "UPDATE low_water_marks SET mark_at = 1 WHERE datacenter = '{key}' AND queue_id = {id} AND row = 0",
+            "DELETE FROM nodes WHERE datacenter = '{key}'",
+            "UPDATE nodes SET definition = '[' WHERE datacenter = '{key}' AND node = ''",
+        ],
+        ids=["restored", "half written", "expired", "unreadable"],
+    )
+    async def test_a_survivor_list_that_is_not_whole_hides_nothing(self, store, queue, make, home, traffic, damage):
+        first, unlisted = make.messages(2)
+        await store.append(queue, [first])
+        for _ in range(2):
+            await traffic.step()
+        await sweep(store, queue)
+        await traffic.write_unannounced(unlisted)
+        assert await held(store, queue) == [first.address]
+
+        await ask(home.options, damage.format(key=f"survivors of {queue.storage_id}/0 in dc1", id=queue.storage_id))
+
+        assert await held(store, queue) == addresses_of([first, unlisted])
+
+    async def test_no_survivor_list_is_stored_while_an_older_node_runs(self, store, queue, traffic) -> None:
+        async def require(feature: Feature) -> None:
+            feature.refuse(older)
+
+        store.scanner.deep.require, kept = require, await traffic.step(waiting=1)
+        for older in (["old"], []):
+            assert await sweep(store, queue) == kept
+            assert (await read_survivors(store.session, queue.storage_id, 0) is None) == bool(older)
+
+    async def test_a_late_write_among_survivors_is_found_and_listed(self, store, queue, make, traffic) -> None:
+        kept = await traffic.step(waiting=1)
+        late = make.message()
+        kept += await traffic.step(waiting=1)
+        await sweep(store, queue)
+        await traffic.write_unannounced(late)
+        kept += await traffic.step(waiting=1)
+
+        assert await sweep(store, queue) == await held(store, queue) == sorted([*kept, late.address])
+
+    async def test_no_mix_of_scans_windows_and_leaders_loses_a_survivor(
+        self, store, queue, clock, home, traffic, seed, monkeypatch
+    ) -> None:
+        for module in ("scan", "survivors"):
+            monkeypatch.setattr(f"cqs.store.cassandra.{module}.SURVIVORS_MAX", 30)
+        rng, nodes, kept = random.Random(seed), [store, store, await home.open()], []
+        for _ in range(15):
+            kept += await traffic.step(waiting=rng.randint(1, 3))
+            await store.delete(queue, [kept.pop(rng.randrange(len(kept))) for _ in range(3)])
+            leader, end = rng.choice(nodes), rng.choice([ids.END, rng.choice(kept)])
+
+            assert await sweep(leader, queue, end) == [address for address in kept if address < end]
+            for _ in range(rng.randrange(3)):
+                clock.advance_ms(MINUTE_MS)
+                assert {one.address async for page in leader.incremental_scan(queue) for one in page} <= set(kept)
+            assert await held(rng.choice(nodes), queue) == kept
 
     async def test_every_reader_gets_past_the_tombstones_between_two_messages(self, store, queue, make, home, traffic):
         await store.append(queue, [first := make.message()])
