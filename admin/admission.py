@@ -12,8 +12,9 @@ from __future__ import annotations
 from aiohttp import web
 
 from cqs.auth.accounts import is_console_locked
-from cqs.errors import AccessDenied
+from cqs.errors import AccessDenied, CqsError
 from cqs.identity import Role, User
+from cqs.util.disclosure import UNAVAILABLE, may_see_details
 
 from .console import Console
 from .context import RequestContext
@@ -49,6 +50,14 @@ async def admit(console: Console, request: web.Request) -> RequestContext:
         is_logged_in=user is not None or not is_locked,
         flash=console.sessions.read_flash(request.cookies.get(FLASH_COOKIE, ""), session),
     )
+
+
+def describe_failure(console: Console, request: web.BaseRequest, error: CqsError) -> str:
+    """The text of the server's own failure, without details for a stranger. The store may be what has failed, so the
+    session is checked against the users that were last read."""
+    users = {user.name: user for user in console.accounts.get_cached_identities().users}
+    user = _find_user(console.sessions.read(request.cookies.get(COOKIE, "")), users)
+    return str(error) if user is not None or may_see_details(request) else UNAVAILABLE
 
 
 def _find_user(session: Session | None, users: dict[str, User]) -> User | None:

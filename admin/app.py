@@ -35,7 +35,7 @@ from cqs.util.fair_semaphore import Permit
 
 from . import responses
 from .actions import log_in, undo
-from .admission import admit
+from .admission import admit, describe_failure
 from .console import CONSOLE, Console
 from .context import ActionResult, LogItem, RequestContext
 from .forms.parse import BadInput, Form, Receive, TooLarge, read_form
@@ -193,7 +193,9 @@ async def _run_action(context: RequestContext, route: Action, form: Form) -> web
             await responses.log(context, route.name, *noted, *failed)
         if route.retry is not None:
             return await route.retry(context, form, error)
-        return responses.back(context, form, str(error))
+        if context.is_logged_in or isinstance(error, BadInput):
+            return responses.back(context, form, str(error))
+        return responses.back(context, form, describe_failure(context.console, context.request, error))
     if not isinstance(outcome, ActionResult):
         return outcome
     if route.is_logged:

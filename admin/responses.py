@@ -9,7 +9,7 @@ from aiohttp import web
 from cqs.changes.log import Actor, Via
 from cqs.errors import AccessDenied, CqsError
 
-from .admission import admit
+from .admission import admit, describe_failure
 from .console import CONSOLE
 from .context import ActionResult, LogItem, RequestContext
 from .forms.parse import Form
@@ -126,8 +126,9 @@ async def failure(request: web.Request, error: CqsError, status: int) -> web.Str
     try:
         context = await admit(request.app[CONSOLE], request)
     except CqsError as refused:
-        bare = request.app[CONSOLE].templates.page("error_plain.html", {"text": str(refused)})
         status = 403 if isinstance(refused, AccessDenied) else 503
+        text = str(refused) if status == 403 else describe_failure(request.app[CONSOLE], request, refused)
+        bare = request.app[CONSOLE].templates.page("error_plain.html", {"text": text})
         return web.Response(text=bare, status=status, content_type="text/html", charset="utf-8")
     if not context.is_logged_in and status != 403:
         return with_cookies(context, to_login(context))

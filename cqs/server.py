@@ -475,6 +475,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             readiness.sources["peers"] = lambda: pair.gateway.peers.trouble
             readiness.sources["shared change log"] = lambda: pair.changes.trouble
         engine.metrics.list_troubles = readiness.list_first_texts
+        engine.metrics.list_public_troubles = readiness.list_public_texts
         admission = wiring.build_admission(config)
         secret = await store.secret()
 
@@ -564,6 +565,8 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         why_not_ready=lambda: _why_not_ready(server, stop),
         why_not_accepting=gateway.explain_not_accepting if gateway else None,
         troubles=lambda: server.readiness.troubles,
+        public_troubles=server.readiness.list_public_texts,
+        metrics_token=config.monitoring.metrics_token,
         is_shedding=bool if engine.cluster.is_standalone else server.readiness.is_shedding,
         build_mounts=server.build_mounts,
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),

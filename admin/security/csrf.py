@@ -13,11 +13,10 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from cqs.errors import AccessDenied
-from cqs.util.net import parse_address
+from cqs.util.disclosure import is_local
 
 FIELD, HEADER = "csrf", "X-CSRF-Token"
 _USUAL_PORTS = {"http": 80, "https": 443}
-_FORWARDED = ("forwarded", "x-real-ip", "via")
 
 
 def check_origin(request: web.BaseRequest, hosts: set[str]) -> None:
@@ -39,10 +38,7 @@ def check_origin(request: web.BaseRequest, hosts: set[str]) -> None:
 
 def is_from_this_machine(request: web.BaseRequest) -> bool:
     """Whether it came over loopback, through no proxy that identifies itself, and to a name of this machine."""
-    names = [name.lower() for name in request.headers]
-    if any(name in _FORWARDED or name.startswith("x-forwarded-") for name in names):
-        return False
-    return _is_loopback(request.remote or "") and _is_local_name(request.headers.get("Host", ""))
+    return is_local(request.remote or "", request.raw_headers)
 
 
 def _parse_hosts(url: str) -> set[str]:
@@ -59,13 +55,3 @@ def _parse_hosts(url: str) -> set[str]:
     if port is None:
         return {host, f"{host}:{usual}"}
     return {host, host.removesuffix(f":{usual}")} if port == usual else {host}
-
-
-def _is_loopback(address: str) -> bool:
-    found = parse_address(address)
-    return found is not None and found.is_loopback
-
-
-def _is_local_name(host: str) -> bool:
-    name = host.lower().rpartition("]")[0].removeprefix("[") if host.startswith("[") else host.lower().partition(":")[0]
-    return name == "localhost" or name.endswith(".localhost") or _is_loopback(name)

@@ -57,6 +57,7 @@ from cqs.identity import Caller, Role
 from cqs.service.engine import Engine
 from cqs.service.receive import Delivery, drop_contents
 from cqs.shapes.shape import Shape
+from cqs.util.disclosure import is_local, redact_refusal
 from cqs.util.fair_semaphore import Permit
 from cqs.util.token_bucket import TokenBuckets
 
@@ -272,7 +273,7 @@ class Dispatcher:
             action = action or codec.find_action(request, head)
             self._refusals.log(error, request, head, request_id, action)
             refused = None if action else self._refuse_other_service(request, head, request_id)
-            code, reply = refused or self._error_reply(family, codec, error, request_id, action)
+            code, reply = refused or self._error_reply(family, codec, _redact(error, request, head), request_id, action)
         finally:
             if permit is not None:
                 permit.resize(0)
@@ -313,7 +314,7 @@ class Dispatcher:
         action = codec.find_action(request, head)
         self._refusals.log(error, request, head, request_id, action)
         refused = None if action else self._refuse_other_service(request, head, request_id)
-        code, reply = refused or self._error_reply(family, codec, error, request_id, action)
+        code, reply = refused or self._error_reply(family, codec, _redact(error, request, head), request_id, action)
         self._record(action, code, took_ns)
         if self.is_logging_requests:
             log_request(request, request_id, action, caller, reply.status)
@@ -365,6 +366,13 @@ class Dispatcher:
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:
         return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))
+
+
+def _redact(error: Exception, request: Request, head: Head) -> Exception:
+    """The error as this client may see it. A server that does not serve refuses before it knows who calls."""
+    if isinstance(error, NotServing) and not is_local(request.peer, head.items()):
+        return NotServing(redact_refusal(error.text))
+    return error
 
 
 def log_request(request: Request, request_id: str, action: str, caller: Caller | None, status: int) -> None:

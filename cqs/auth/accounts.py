@@ -174,6 +174,10 @@ class Accounts:
         """All accounts, users and keys, read from the store now."""
         return await self._store.identities()
 
+    def get_cached_identities(self) -> Identities:
+        """All accounts, users and keys as of the last refresh."""
+        return self._credentials.identities
+
     def get_key_owner(self, key_id: str) -> str:
         """The name of its user as of the last refresh, also if it is disabled; "" if there is no such key."""
         return self._credentials.owners.get(key_id, "")

@@ -31,12 +31,13 @@ def build_unverified_context() -> ssl.SSLContext:
 
 
 def ask_readiness(url: str) -> dict[str, Any] | None:
-    """None unless a CQS server answers at the address."""
+    """None unless a CQS server answers at the address. It gives details only if it is called by a local name."""
     trusting = build_unverified_context()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     with suppress(OSError, ValueError, http.client.HTTPException):
+        request = urllib.request.Request(url + "/ready", headers={"Host": "localhost"})
         try:
-            answer = opener.open(url + "/ready", timeout=ANSWER_S_MAX)
+            answer = opener.open(request, timeout=ANSWER_S_MAX)
         except urllib.error.HTTPError as refusal:
             answer = refusal
         with answer:

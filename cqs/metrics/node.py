@@ -69,6 +69,8 @@ class NodeMetrics:
         """Where the data is, as far as known; called in the loop, queries nobody."""
         self.list_troubles: Callable[[], Sequence[str]] = tuple
         """What /ready lists; called in the loop."""
+        self.list_public_troubles: Callable[[], Sequence[str]] = tuple
+        """The same, for strangers."""
         self.unserved = UnservedQueues()
         self.kept_copies: Mapping[TopicName, int] = {}
         self.queues = QueueTable(places, patterns)

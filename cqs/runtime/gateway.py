@@ -51,6 +51,7 @@ from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
 from cqs.store.election import Election, count_standbys
+from cqs.util.disclosure import may_see_details, redact_refusal
 from cqs.util.tasks import keep_running
 
 HAND_OVER_S = 1.0
@@ -96,6 +97,7 @@ class Gateway:
             wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
             why_not_ready=self.refuse,
             why_not_accepting=self.explain_not_accepting,
+            metrics_token=config.monitoring.metrics_token,
             build_mounts=self._build_mounts,
             facts={"auth": config.security.auth, "role": "standby"},
             front=wiring.console_url(config, "").removeprefix("/"),
@@ -214,17 +216,19 @@ class Gateway:
     def _find_local(self) -> Dispatch | None:
         return self._dispatcher.dispatch if self._dispatcher is not None and self._is_serving() else None
 
-    def _show_refusal(self) -> web.Response:
-        """In place of the console. It needs no login, since it tells little more than /ready."""
+    def _show_refusal(self, request: web.Request) -> web.Response:
+        """In place of the console. Nobody can log in here, so it has details for those who get them from /ready."""
         urls = [one.url for one in self._election.servers if one.is_active and not one.is_me]
         links = [wiring.console_url(self._config, url) for url in urls if url.startswith(("http://", "https://"))]
         text = "".join(f'<p><a href="{html.escape(link)}">Open its console</a></p>' for link in links if link)
-        reason = html.escape(f"{self.refuse()} {self.peers.explain_cut_off()}".rstrip())
+        reason = f"{self.refuse()} {self.peers.explain_cut_off()}".rstrip()
+        if not may_see_details(request, self._config.monitoring.metrics_token):
+            reason, text = redact_refusal(reason), ""
         name, value = map(bytes.decode, STANDBY)
         response = web.Response(
             status=503,
             text='<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">'
-            f"<title>CQS standby</title><h1>CQS standby</h1><p>{reason}</p>{text}</html>",
+            f"<title>CQS standby</title><h1>CQS standby</h1><p>{html.escape(reason)}</p>{text}</html>",
             content_type="text/html",
             headers={hdrs.SERVER: SERVER, hdrs.CACHE_CONTROL: "no-store", "Refresh": "5", name: value},
         )

@@ -24,6 +24,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health
+from cqs.util.disclosure import SEE_LOG
 from cqs.util.failures import Failures
 
 CHECK_S = 2.0
@@ -41,11 +42,13 @@ class Degradation(NamedTuple):
 
     kind: str
     text: str
+    subject: str
+    """All that a stranger is told of it, so it contains no name."""
 
 
-def make_degradation(subject: str, text: str) -> Degradation:
-    """A degradation whose kind is its subject and text, without numbers."""
-    return Degradation(f"{subject}: {_NUMBERS.sub('#', text)}", text)
+def make_degradation(subject: str, text: str, name: str = "") -> Degradation:
+    """A degradation whose kind is its subject, the name of what has it, and its text without numbers."""
+    return Degradation(f"{subject} {name}: {_NUMBERS.sub('#', text)}", text, subject)
 
 
 class Readiness:
@@ -93,6 +96,10 @@ class Readiness:
         """The troubles in the words that were logged when they began, which do not change while they last."""
         return list(self._first_texts.values())
 
+    def list_public_texts(self) -> list[str]:
+        """The troubles for strangers: one text for each subject."""
+        return list(dict.fromkeys(f"Problem with: {one.subject}. {SEE_LOG}" for one in self._troubles.values()))
+
     async def run(self) -> None:
         """Checks for ever."""
         while True:
@@ -103,30 +110,33 @@ class Readiness:
         """Checks once. Whatever does not answer is a degradation, never an error."""
         found = [*await self._redis(), *find_clock_skew(self._membership)]
         found += [make_degradation(subject, text) for subject, read in self.sources.items() if (text := read())]
-        found += [Degradation(f"work: {work}", text) for work, text in self.failures.list_troubles().items()]
+        found += [
+            Degradation(f"work: {work}", text, "background work")
+            for work, text in self.failures.list_troubles().items()
+        ]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
         if self._expiry is not None:
             found += [make_degradation("expiry", text) for text in self._expiry.list_troubles()]
         if problem := self._membership.clock_problem():
-            found.append(Degradation("clock", problem))
+            found.append(Degradation("clock", problem, "clock"))
         self.fatal = self._membership.name_problem()
         if problem := self.fatal or self._membership.name_trouble():
-            found.append(Degradation("name", problem))
+            found.append(Degradation("name", problem, "node name"))
         if problem := self._membership.exclusion.refusal:
             found.append(make_degradation("standby", problem))
         trouble, is_fatal, refusals = self._check_store()
-        found += [Degradation(text, text) for text in refusals]
+        found += [Degradation(text, text, "store") for text in refusals]
         if problem := self._membership.store_problem:
             problem = " ".join([*refusals, problem])
             text = f"The store is unreachable: sends and receives may fail. {problem}"
             if self._membership.is_cut_off:
                 text = self.fatal = f"The store is unreachable: nothing is served. {problem}"
-            found.append(Degradation("store", text))
+            found.append(Degradation("store", text, "store"))
         if is_fatal:
             self.fatal = trouble
         if trouble:
-            found.insert(0, make_degradation("data", trouble))
+            found.insert(0, make_degradation("store", trouble))
         self._shed_checks = self._shed_checks + 1 if self._membership.should_shed_clients() else 0
         self._log_changes({one.kind: one for one in found})
 
@@ -143,7 +153,7 @@ class Readiness:
     async def _redis(self) -> list[Degradation]:
         reports = await self._cache.reports()
         return [
-            make_degradation(f"Redis {name}", f"Redis {name}: {problem}")
+            make_degradation("Redis", f"Redis {name}: {problem}", name)
             for name, report in reports.items()
             for problem in report.problems
         ]
@@ -159,4 +169,4 @@ def find_clock_skew(membership: Membership) -> Iterator[Degradation]:
                 f"The clock of node {node.name} is at least {abs(off_ms) // 1_000} s {side} this one's. "
                 "Synchronize the clocks (chrony or ntpd)."
             )
-            yield Degradation(f"clock of {node.name}", text)
+            yield Degradation(f"clock of {node.name}", text, "clock")

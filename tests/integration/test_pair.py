@@ -9,6 +9,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import psycopg
 import pytest
@@ -70,6 +71,12 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
         assert (answer.status, answer.headers["X-CQS-Standby"]) == (503, "true")
     assert second.get("/health")[0] == 200
     assert "The active server is first." in second.get("/ADMIN/nodes")[1]
+    for path in ("/ready", "/accepting", "/ADMIN/login", "/?Action=ListQueues"):
+        with pytest.raises(HTTPError) as refusal:
+            urlopen(Request(second.endpoint + path, headers={"X-Forwarded-For": "192.0.2.7"}))
+        with refusal.value as answer:
+            text = answer.read().decode()
+        assert ("The active server is elsewhere." in text, "first" in text, "href" in text) == (True, False, False)
     assert "cqs_active 0.0" in second.get("/metrics")[1]
     wait_until(lambda: {"cqs_active 1.0", "cqs_standby_servers 1.0"} <= set(first.get("/metrics")[1].splitlines()))
     assert "second" in first.get("/ADMIN/nodes")[1]

@@ -28,10 +28,18 @@ async def test_operators_are_told_that_all_is_well(path: bytes) -> None:
     assert answer.headers["server"] == "cqs"
 
 
+async def test_a_stranger_gets_the_public_troubles() -> None:
+    world = await make_world()
+    async with world.listening(troubles=lambda: ["db7 is full"], public_troubles=lambda: ["store"]) as door:
+        ready = await door.exchange(GET % b"/ready")
+
+    assert (ready.status, json.loads(ready.body)) == (200, {"status": "degraded", "troubles": ["store"]})
+
+
 async def test_server_that_is_not_ready_lives_and_says_why() -> None:
     world = await make_world()
     async with world.listening(why_not_ready=lambda: "the clock is 7 s off") as door:
-        ready = await door.exchange(GET % b"/ready")
+        ready = await door.exchange(b"GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n")
         health = await door.exchange(GET % b"/health")
 
     assert (ready.status, json.loads(ready.body)["reason"]) == (503, "the clock is 7 s off")

@@ -20,19 +20,19 @@ HOLD_S = 2.0
 
 
 def build_forwarding_app(
-    relay: Relay | None, limits: HttpLimits, show_refusal: Callable[[], web.Response]
+    relay: Relay | None, limits: HttpLimits, show_refusal: Callable[[web.Request], web.Response]
 ) -> web.Application:
     """An application for any mount. `show_refusal` answers while no server is found, or there is no relay."""
 
     async def serve(request: web.Request) -> web.StreamResponse:
         if relay is None or (exchange := find_exchange(request)) is None:
-            return show_refusal()
+            return show_refusal(request)
         body = open_body(request, limits)
         try:
             whole = msgspec.structs.replace(exchange.request, body=await body.read())
             reply = await relay.pass_on(whole, 0, outlasts_client=True, hold_s_max=HOLD_S)
         except NotServing:
-            return show_refusal()
+            return show_refusal(request)
         except (HttpError, ServiceUnavailable) as error:
             return web.Response(status=to_wire_error(error).status, text=str(error))
         finally:

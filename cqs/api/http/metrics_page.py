@@ -9,9 +9,9 @@ counts summed.
 from __future__ import annotations
 
 import asyncio
-import hmac
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
+from functools import partial
 
 import msgspec
 from aiohttp import hdrs, web
@@ -29,9 +29,10 @@ from cqs.metrics.workers import Share, build_share, gathered, queue_key, togethe
 from cqs.node import statistics
 from cqs.queue import QueueName
 from cqs.service.engine import Engine
+from cqs.util.disclosure import has_token, may_see_details
 
 _NO_TRAFFIC = Ring(QUEUE_SUMS, QUEUE_PEAKS).recent(0)
-_METRICS, _SHARE = "metrics", "share"
+_METRICS, _PUBLIC_METRICS, _SHARE = "metrics", "public-metrics", "share"
 """The queries that workers ask each other."""
 _decode = msgspec.msgpack.decode
 
@@ -39,7 +40,7 @@ _decode = msgspec.msgpack.decode
 def build_metrics_apps(engine: Engine, origins: Origins, token: str = "") -> dict[str, web.Application]:
     """Applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these either.
     With `token`, a request needs it as its bearer token."""
-    pages = _Pages(engine)
+    pages = _Pages(engine, token)
     mounts: dict[str, web.Application] = {}
     for path, handler in (("/metrics", pages.metrics), ("/jmx", pages.jmx)):
         mounts[path] = web.Application(middlewares=[_check_origins(origins), *([_check_token(token)] if token else [])])
@@ -48,29 +49,32 @@ def build_metrics_apps(engine: Engine, origins: Origins, token: str = "") -> dic
 
 
 class _Pages:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, token: str) -> None:
+        self._token = token
         self._engine = engine
         self._lock = asyncio.Lock()
-        engine.workers.answer(_METRICS, self._own)
+        engine.workers.answer(_METRICS, partial(self._own, is_public=False))
+        engine.workers.answer(_PUBLIC_METRICS, partial(self._own, is_public=True))
         engine.workers.answer(_SHARE, self._own_share)
         engine.metrics.watch(WORKERS, engine.workers.count)
 
     async def metrics(self, request: web.Request) -> web.Response:
         accept = request.headers.get(hdrs.ACCEPT, "")
-        body, content_type = await self._scraped(accept)
+        is_public = not may_see_details(request, self._token)
+        body, content_type = await self._scraped(accept, is_public)
         fellows = self._engine.workers
         if fellows.name:
-            texts = {fellows.name: body, **await fellows.ask(_METRICS, accept)}
+            texts = {fellows.name: body, **await fellows.ask(_PUBLIC_METRICS if is_public else _METRICS, accept)}
             body = await asyncio.to_thread(gathered, dict(sorted(texts.items())))
         return _respond(body, content_type)
 
-    async def _own(self, accept: str) -> bytes:
+    async def _own(self, accept: str, is_public: bool) -> bytes:
         """This worker's page, for another worker."""
-        return (await self._scraped(accept))[0]
+        return (await self._scraped(accept, is_public))[0]
 
-    async def _scraped(self, accept: str) -> tuple[bytes, str]:
+    async def _scraped(self, accept: str, is_public: bool) -> tuple[bytes, str]:
         async with self._lock:
-            snapshot = await statistics.snapshot(self._engine)
+            snapshot = await statistics.snapshot(self._engine, is_public=is_public)
             return await asyncio.to_thread(scraped, self._engine.metrics, snapshot, accept)
 
     async def jmx(self, request: web.Request) -> web.Response:
@@ -136,10 +140,7 @@ def _check_origins(origins: Origins) -> Middleware:
 def _check_token(token: str) -> Middleware:
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-        scheme, _, given = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
-        if scheme.lower() != "bearer" or not hmac.compare_digest(
-            given.strip().encode(errors="replace"), token.encode()
-        ):
+        if not has_token(request, token):
             raise web.HTTPUnauthorized(
                 text="Send the setting metrics_token in the header `Authorization: Bearer TOKEN`.\n",
                 headers={hdrs.WWW_AUTHENTICATE: "Bearer", hdrs.SERVER: SERVER},

@@ -32,6 +32,7 @@ from cqs.api.http.responses import ReplyWriter, announce_close
 from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
 from cqs.api.request import SLICE_BYTES, Reply, Request, index_headers
+from cqs.util.disclosure import may_see_details, redact_refusal
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
@@ -109,7 +110,7 @@ class Router:
         path = request.raw_path.partition("?")[0]
         response: web.StreamResponse
         if path in _PROBE_PATHS and "Action" not in request.query:
-            response = self._answer_probe(path)
+            response = self._answer_probe(request, path)
         elif self.site.front and request.method == "GET" and request.raw_path in _TO_ROOT and _is_from_browser(request):
             response = web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self.site.front})
         else:
@@ -120,14 +121,18 @@ class Router:
         exchange.begin_response(response)
         return response
 
-    def _answer_probe(self, path: str) -> web.Response:
+    def _answer_probe(self, request: web.BaseRequest, path: str) -> web.Response:
         site = self.site
         if path in HEALTH_PATHS:
             return _health_response("", site.facts)
+        is_operator = may_see_details(request, site.metrics_token)
         if path in READY_PATHS:
-            return _health_response(site.why_not_ready(), site.facts, site.troubles())
+            if is_operator:
+                return _health_response(site.why_not_ready(), site.facts, site.troubles())
+            return _health_response(redact_refusal(site.why_not_ready()), site.facts, site.public_troubles())
         if path in ACCEPTING_PATHS:
-            return _health_response((site.why_not_accepting or site.why_not_ready)(), site.facts)
+            reason = (site.why_not_accepting or site.why_not_ready)()
+            return _health_response(reason if is_operator else redact_refusal(reason), site.facts)
         return localstack_probes.answer_probe(path, is_ready=not site.why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> tuple[Reply, bool]:

@@ -31,6 +31,10 @@ class Site:
     """Why calls should not be sent here. None = as `why_not_ready`."""
     troubles: Callable[[], Sequence[str]] = tuple
     """What calls are served without."""
+    public_troubles: Callable[[], Sequence[str]] = tuple
+    """The same, for strangers (`cqs.util.disclosure`)."""
+    metrics_token: str = field(default="", repr=False)
+    """A probe that has it gets the details."""
     build_mounts: Callable[[], Awaitable[Mounts]] = _build_no_mounts
     """Called once, after aiohttp has been imported."""
     facts: Mapping[str, str] = field(default_factory=dict)

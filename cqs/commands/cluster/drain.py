@@ -10,6 +10,7 @@ import click
 from cqs.client import CallFailed, Client
 from cqs.client.options import split_endpoints
 from cqs.commands.server_command import Session, server_command
+from cqs.util.disclosure import ELSEWHERE
 from cqs.util.plural import counted
 
 WAIT_S_MAX, POLL_S = 30.0, 0.1
@@ -54,6 +55,6 @@ def _wait_for_other(client: Client, former: str, url: str | None) -> str:
                 raise
             active = _ACTIVE.findall(str(error))  # It passes nothing on.
         if active:
-            return str(active[0])
+            return "another server" if active[0] == ELSEWHERE else str(active[0])
         time.sleep(POLL_S)
     raise click.ClickException(f"{former} is still active, or again: the standby did not take over. See its log.")

@@ -188,6 +188,7 @@ async def test_metrics_keep_the_first_words_of_a_trouble_while_it_lasts(place: P
     await place.check(a="it is full (101 of 100 MiB)")
     await place.check(a="it is full (102 of 100 MiB)")
     assert place.surroundings.list_first_texts() == ["Redis a: it is full (101 of 100 MiB)"]
+    assert place.surroundings.list_public_texts() == ["Problem with: Redis. The server's log has the details."]
 
     await place.check()
     assert place.surroundings.list_first_texts() == []

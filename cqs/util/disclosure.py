@@ -1,0 +1,81 @@
+"""Who may read the details of a server's problems without a login, and what everybody else reads.
+
+Details name hosts, roles, tables and paths, and quote other programs. No filter could find all of those, so a stranger
+gets only fixed sentences.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Iterable
+from typing import Any, Protocol
+
+from cqs.util.net import parse_address
+
+SEE_LOG = "The server's log has the details."
+UNAVAILABLE = f"This server can't serve now. {SEE_LOG}"
+ELSEWHERE = "elsewhere"
+"""In place of the active server's name, for which `cqs drain` waits."""
+_ACTIVE = "This server stands by. The active server is "
+_PUBLIC_OPENINGS = (
+    "stopping",
+    "draining",
+    "This server stands by. No server is active yet.",
+    "This server stands by, and can't take over.",
+    "This server is taking over or handing over.",
+    "This server can't use the database.",
+    "This server could not renew its term in time.",
+    "The store is unreachable: nothing is served.",
+    "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server.",
+    "This node's heartbeats were interrupted, so another node may have served in its place.",
+)
+_FORWARDED = (b"forwarded", b"x-real-ip", b"via")
+
+
+class HttpRequest(Protocol):
+    """The part of aiohttp's request that tells who sent it."""
+
+    @property
+    def remote(self) -> str | None: ...
+
+    @property
+    def raw_headers(self) -> Iterable[tuple[bytes, bytes]]: ...
+
+    def get_extra_info(self, name: str) -> Any: ...
+
+
+def redact_refusal(reason: str) -> str:
+    """A stranger's version of why a server does not serve; "" stays ""."""
+    if reason.startswith(_ACTIVE):
+        return f"{_ACTIVE}{ELSEWHERE}."
+    return reason and next((one for one in _PUBLIC_OPENINGS if reason.startswith(one)), UNAVAILABLE)
+
+
+def may_see_details(request: HttpRequest, token: str = "") -> bool:
+    """Whether the request comes from this machine, or has the metrics token."""
+    own_address = (request.get_extra_info("sockname") or [""])[0]
+    return has_token(request, token) or is_local(request.remote or "", request.raw_headers, own_address)
+
+
+def has_token(request: HttpRequest, token: str) -> bool:
+    """Whether this is the request's bearer token. Nobody has the empty one."""
+    header = next((value for name, value in request.raw_headers if name.lower() == b"authorization"), b"")
+    scheme, _, given = header.partition(b" ")
+    return bool(token) and scheme.lower() == b"bearer" and hmac.compare_digest(given.strip(), token.encode())
+
+
+def is_local(peer: str, headers: Iterable[tuple[bytes, bytes]], own_address: str = "") -> bool:
+    """Whether a request came from loopback or `own_address`, through no proxy that identifies itself, and to a name
+    of this machine. The last keeps out a web page whose name was pointed here."""
+    head = {name.lower(): value for name, value in headers}
+    if any(name in _FORWARDED or name.startswith(b"x-forwarded-") for name in head):
+        return False
+    host = head.get(b"host", b"").decode("latin-1").lower()
+    name = host.rpartition("]")[0].removeprefix("[") if host.startswith("[") else host.partition(":")[0]
+    is_local_name = name == "localhost" or name.endswith(".localhost") or _is_own(name, own_address)
+    return is_local_name and _is_own(peer, own_address)
+
+
+def _is_own(address: str, own_address: str) -> bool:
+    found = parse_address(address)
+    return found is not None and (found.is_loopback or found == parse_address(own_address))
