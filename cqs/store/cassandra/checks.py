@@ -25,6 +25,8 @@ VERSION_MIN = (4, 1)
 NAMED_MAX = 3
 STOCK_TOMBSTONES_MAX = 100_000
 """In a partition, before Cassandra 4.1 logs a warning. 5.0 has no such default."""
+CLAIM_TOMBSTONES, LEASE_TOMBSTONES = 6, 4
+"""What a row of `claims` or `leases` leaves when it expires: one for each cell, and one for the row."""
 _GUARDRAIL = re.compile(r"Guardrail (\w+) violated")
 _DURABLE = ("group", "batch")
 
@@ -174,11 +176,13 @@ def _assess_paxos(part: str, variant: str) -> Finding:
 
 def _check_tombstones(options: Options, found: ProbeResult) -> Iterator[Finding]:
     if nodes := [node for node in found.nodes if 0 < node.tombstones_max <= STOCK_TOMBSTONES_MAX]:
-        deletes = options.rows * min(node.tombstones_max for node in nodes)
+        limit = min(node.tombstones_max for node in nodes)
         yield warning(
             "tombstones",
-            f"Cassandra at {_name_some([node.address for node in nodes])} will log warnings when it compacts a queue "
-            f"that had {deletes:,} deletes within gc_grace; reads skip those tombstones",
+            f"Cassandra at {_name_some([node.address for node in nodes])} will log warnings about written "
+            f"tombstones once a queue has had about {limit // CLAIM_TOMBSTONES:,} FIFO sends that are not compacted "
+            f"away yet, {limit // LEASE_TOMBSTONES:,} receives that are hidden until the same minute, or "
+            f"{limit * options.rows:,} deletes within gc_grace; no call fails because of that",
             f"raise {TOMBSTONES_SETTING} in cassandra.yaml: see Guardrails in docs/reference/databases.md",
         )
 

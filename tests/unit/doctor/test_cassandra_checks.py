@@ -123,3 +123,10 @@ def test_node_that_refuses_the_password_is_not_said_to_be_silent() -> None:
         describe_error(NoHostAvailable("none", mixed))
         == "no node can be used (no answer in time.; user or password is wrong.)."
     )
+
+
+def test_the_warning_about_tombstones_names_each_cause_with_its_count() -> None:
+    one, _ = found(ProbeResult([replace(node, tombstones_max=100_000) for node in NODES], COPIES))
+
+    for cause in ("16,666 FIFO sends", "25,000 receives", "10,000,000 deletes"):
+        assert cause in one.text
