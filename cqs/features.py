@@ -71,6 +71,13 @@ POLICY_CONDITIONS = Feature("policy conditions", "The conditions of this policy 
 SENTINELS = Feature("sentinels", "Sentinels need", 1, False, ())
 SURVIVOR_LISTS = Feature("survivor lists", "Survivor lists need", 1, False, ("Survivors.addresses", "Survivors.end_at"))
 
+USER_EDITS = Feature(
+    "user edits", "Merged changes of users need", 1, False,
+    ("UserEdit.name", "UserEdit.user_id", "UserEdit.part", "UserEdit.id", "UserEdit.value", "UserRow.seen",
+     "UserRow.name", "UserRow.account", "UserRow.role", "UserRow.user_id", "UserRow.password_hash", "UserRow.policy",
+     "UserRow.is_enabled", "UserRow.created_ms", "UserRow.version", "UserRow.sessions", "UserRow.ended"),
+)  # fmt: skip
+
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
 NAMES_OF_FIRST_PAIRS = NAMES[:8]

@@ -40,8 +40,8 @@ class IdentityStore(Protocol):
         """False when the condition does not hold or the user does not exist."""
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
-        """Writes these, at least one, in one step. The only condition is that `identities_version` is still `version`;
-        False otherwise."""
+        """Writes these, at least one, in one step. False unless `identities_version` is still `version`. That can miss
+        another data centre's change, so a store that has several also checks each user's own version."""
 
     async def read_key_usage(self) -> dict[str, int]:
         """When each key was last used, in ms, by its id."""

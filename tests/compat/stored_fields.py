@@ -16,6 +16,7 @@ from cqs.queue import Queue
 from cqs.service.import_checkpoints import _Record
 from cqs.sharding.server_list import ServerList
 from cqs.store.cassandra.survivors import Survivors
+from cqs.store.cassandra.user_edits import UserEdit, UserRow
 from cqs.store.global_store import QueueChange
 from cqs.store.interface import Lease, MoveTask
 from cqs.store.rows import _Meta
@@ -23,7 +24,7 @@ from cqs.topic import Topic
 
 ROOTS = (
     Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record,
-    Survivors,
+    Survivors, UserEdit, UserRow,
 )  # fmt: skip
 
 

@@ -101,6 +101,19 @@ def test_messages_and_receipt_handles_cross_nodes(nodes, suffix):
     assert is_empty(a, queue) and is_empty(b, queue)
 
 
+def test_changes_of_a_user_cross_nodes(nodes):
+    a, b = nodes
+    a.run("user", "add", "crossing", "--role", "read_only")
+    enabled = {node: node.run("user", "list") for node in nodes}
+    for writer, reader in ((a, b), (b, a)):
+        writer.run("user", "disable", "crossing")
+        assert reader.run("user", "list") != enabled[reader]
+        reader.run("user", "enable", "crossing")
+        assert writer.run("user", "list") == enabled[writer]
+    b.run("user", "delete", "crossing", "--yes")
+    assert "crossing" not in a.run("user", "list")
+
+
 def test_fifo_queue_deduplicates_and_keeps_its_order_across_nodes(nodes):
     a, b = nodes
     queue = create_queue(a, b, ".fifo")

@@ -5,11 +5,12 @@ read what the change depends on ──► IF version is still the one read: vers
      └──────────────────── another change was first ◄─────┘
 
 The condition holds within one data centre. Parted ones merge row by row, the version too
-(`cqs.service.datacenters.identities`).
+(`cqs.service.datacenters.identities`), and users field by field (`user_edits`).
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 
@@ -18,10 +19,12 @@ import msgspec
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, RewrappedKeys, SealingKeys, User
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra import user_edits
 from cqs.store.cassandra.driver.connect import EVERYWHERE, PLAIN
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
+from cqs.store.cassandra.user_edits import StoredUser, UserEdit, UserRow
 from cqs.store.definitions import Definitions
 from cqs.store.identity import KEY_USAGE, Record, is_user_of, locate, may_replace
 
@@ -40,7 +43,8 @@ class CassandraIdentities:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._accounts = Definitions(Account)
-        self._users = Definitions(User)
+        self._users = Definitions(UserRow)
+        self._edits = Definitions(UserEdit)
         self._keys = Definitions(AccessKey)
         self._sealing_keys = Definitions(SealingKeys)
         self._declarations = Definitions(Declarations)
@@ -53,7 +57,8 @@ class CassandraIdentities:
     async def identities(self) -> Identities:
         for _ in range(ATTEMPTS_MAX):
             version = await self.identities_version()
-            accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
+            accounts, keys = [await self._read_all(kind) for kind in ("account", "key")]
+            users = await self._read_users()
             sealing_keys = await self._read_sealing_keys()
             declarations = self._declarations.all(_named(await self._read_all("declarations")))
             data_keys = self._data_keys.all(_named(await self._read_all("data key")))
@@ -61,7 +66,7 @@ class CassandraIdentities:
                 return Identities(
                     version=version,
                     accounts=tuple(self._accounts.all(_named(accounts))),
-                    users=tuple(self._users.all(_named(users))),
+                    users=tuple(one.user for one in users.values() if one.user),
                     keys=tuple(self._keys.all(_named(keys))),
                     sealing_keys=SealingKeys(sealing_keys),
                     declarations=declarations[0] if declarations else Declarations(),
@@ -69,18 +74,33 @@ class CassandraIdentities:
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
+    async def _read_users(self) -> dict[str, StoredUser]:
+        """By name, with the users in order. Edits are read last, since one older than its user's row would undo it."""
+        rows = self._users.all(_named(whole(await self._read_all("user"))))
+        edits: defaultdict[str, list[UserEdit]] = defaultdict(list)
+        for one in self._edits.all(_named(await self._read_all(user_edits.KIND))):
+            edits[one.name].append(one)
+        users = {row.name: user_edits.merge(row, edits[row.name]) for row in rows}
+        return {name: StoredUser(users.get(name), edits[name]) for name in (*users, *edits)}
+
+    async def _read_user(self, name: str) -> StoredUser:
+        """As `_read_users`, for one name. Raises Unreadable."""
+        rows = whole(await self._read_all("user", start=name, end=f"{name} "))
+        edits = self._edits.all(_named(await self._read_all(user_edits.KIND, start=f"{name} ", end=f"{name}!")))
+        return StoredUser(user_edits.merge(self._users.one(rows[0][2], name), edits) if rows else None, edits)
+
     async def _read_sealing_keys(self) -> tuple[bytes, ...]:
         rows = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
         return tuple(dict.fromkeys(key for row in rows for key in row.wrapped))
 
-    async def _read_all(self, kind: str, profile: str = PLAIN) -> list[Row]:
+    async def _read_all(self, kind: str, profile: str = PLAIN, start: str = "", end: str = AFTER_NAMES) -> list[Row]:
         """Name, owner and definition of each."""
         realm = USAGE_REALM if kind == KEY_USAGE else REALM
 
         async def read(low: str, high: str) -> list[Row]:
             return await self._session.all(cql.READ_IDENTITIES, (realm, kind, low, high), profile)
 
-        return await read_range(read, "", AFTER_NAMES, split_names)
+        return await read_range(read, start, end, split_names)
 
     async def synchronize(self) -> None:
         """Cassandra repairs what it reads."""
@@ -94,7 +114,13 @@ class CassandraIdentities:
         return await self._save("account", account.account_id, "", account)
 
     async def save_user(self, user: User) -> bool:
-        return await self._save("user", user.name, user.account, user)
+        async def plan() -> Sequence[Write] | None:
+            stored = await self._read_user(user.name)
+            if await self._find("account", user.account) is None or not may_replace(user, stored.user):
+                return None
+            return user_edits.plan_save(REALM, self._session.datacenter, stored, user)
+
+        return await self._change(plan, lambda: self._is("user", user.name, user))
 
     async def save_key(self, key: AccessKey, account: str = "") -> bool:
         return await self._save("key", key.key_id, key.user, key, account)
@@ -103,8 +129,16 @@ class CassandraIdentities:
         async def plan() -> Sequence[Write] | None:
             if await self.identities_version() != version:
                 return None
-            writes = [Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())) for one in records]
+            users = await self._read_users() if any(isinstance(one, User) for one in records) else {}
+            writes: list[Write] = []
             for one in records:
+                if isinstance(one, User):
+                    known = users.get(one.name, StoredUser(None, ()))
+                    if not may_replace(one, known.user):
+                        return None  # Another data centre's change has arrived, under the same version.
+                    writes += user_edits.plan_save(REALM, self._session.datacenter, known, one)
+                else:
+                    writes.append(Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())))
                 if isinstance(one, SealingKeys):
                     stored = await self._read_sealing_keys()
                     if isinstance(one, RewrappedKeys) and len(one.wrapped) != len(stored):
@@ -134,11 +168,12 @@ class CassandraIdentities:
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:
-            if not is_user_of(account, await self._find("user", name)):
+            stored = await self._read_user(name)
+            if not is_user_of(account, stored.user):
                 return None
             keys = await self._read_all("key")
             owned = [Write(cql.DROP_IDENTITY, (REALM, "key", key_id)) for key_id, owner, _ in keys if owner == name]
-            return [Write(cql.DROP_IDENTITY, (REALM, "user", name)), *owned]
+            return [Write(cql.DROP_IDENTITY, (REALM, "user", name)), *owned, *user_edits.plan_drop(REALM, stored.edits)]
 
         return await self._change(plan, lambda: self._is("user", name, None))
 
@@ -157,8 +192,6 @@ class CassandraIdentities:
 
     async def _save(self, kind: str, name: str, owner: str, record: _Versioned, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:
-            if kind == "user" and await self._find("account", owner) is None:
-                return None
             if kind == "key" and not is_user_of(account, await self._find("user", owner)):
                 return None
             if not may_replace(record, await self._find(kind, name)):
@@ -171,12 +204,14 @@ class CassandraIdentities:
         return await self._find(kind, name) == record
 
     async def _find(self, kind: str, name: str) -> _Versioned | None:
+        if kind == "user":
+            return (await self._read_user(name)).user
         rows = whole(await self._session.read(cql.FIND_IDENTITY, (REALM, kind, name)))
         if not rows:
             return None
         if kind == "account":
             return self._accounts.one(rows[0][0], name)
-        return (self._users if kind == "user" else self._keys).one(rows[0][0], name)
+        return self._keys.one(rows[0][0], name)
 
     async def _change(self, plan: Plan, is_done: Callable[[], Awaitable[bool]]) -> bool:
         """Makes the planned change, planning it again whenever anything else changed meanwhile. False when the plan is

@@ -251,6 +251,7 @@ COUNT_IDENTITIES = _decide(
     "UPDATE identities SET version = ? WHERE realm = ? AND kind = '' AND name = '' IF owner = NULL AND version = ?"
 )
 SAVE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, owner, definition) VALUES (?, ?, ?, ?, ?)")
+CHANGE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
 DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
 SAVE_KEY_USAGE = _write("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
 DROP_KEY_USAGE = _write("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")

@@ -23,6 +23,7 @@ from tests.compat.server import HERE
 from tests.contract.cassandra.home import CassandraHome, LostAnswers
 from tests.needs import needs
 from tests.unit.store import test_identity as suite
+from tests.unit.store.cassandra import test_user_edits
 from tests.unit.store.test_identity import (
     test_change_needs_the_version_below_it,
     test_change_of_a_dropped_user_does_not_hit_its_namesake,
@@ -70,6 +71,12 @@ def store(node: CassandraStore, monkeypatch: pytest.MonkeyPatch) -> IdentityStor
     monkeypatch.setattr(identity, "REALM", f"realm{random.getrandbits(60)}")
     monkeypatch.setattr(identity, "USAGE_REALM", f"usage{random.getrandbits(60)}")
     return CassandraIdentities(node.session)
+
+
+class TestPartedUsers(test_user_edits.TestPartedUsers):
+    @pytest.fixture
+    def session(self, node):
+        return node.session
 
 
 async def test_changes_are_made_once_though_answers_are_lost(node: CassandraStore, store: IdentityStore) -> None:

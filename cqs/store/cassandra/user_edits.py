@@ -1,0 +1,135 @@
+"""The rows of a user, laid out so that a change in one parted data centre undoes none in the other.
+
+Cassandra keeps the later write of a user's row. So each changed field also gets a row of its own, an edit, and the
+user's row lists the edits that it has seen. A reader applies the others:
+
+    dc1  disables:  user {disabled, seen 7}, edit 7 {disabled} ──┐
+    dc2  logs out:  user {enabled} ──────────────────────────────┴──► user {enabled} and edit 7: disabled
+
+Only a creation writes the cell `owner`, and a row without it counts as deleted:
+
+    dc1  deletes the row ──────────────┐
+    dc2  logs out: writes definition ──┴──► no owner: still deleted
+
+Older versions know only the user's row. What they write has no list, and counts as having seen every edit.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from cqs.identity import Role, User
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.statements import Write
+
+KIND = "user edit"
+_FIELDS = ("account", "role", "is_enabled", "policy")
+_CREATION, _PASSWORD, _HASH, _WRITER = "creation", "password", "hash", "writer"
+
+
+class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The last change of one part of a user. A part is a field, or one of these:
+
+    creation     the new user, in case the other data centre overwrites it with a deleted namesake
+    password     points to `hash ID` by its id, so that renewing a hash competes with no new password
+    writer DC    any write in that data centre, which reveals that the user's row has missed one
+    """
+
+    name: str
+    user_id: str
+    part: str
+    id: int
+    """Random, and far above any count of changes."""
+    value: str | bool | User = ""
+
+    @property
+    def row_name(self) -> str:
+        return f"{self.name} {self.part}" if self.part == _CREATION else f"{self.name} {self.user_id} {self.part}"
+
+
+class UserRow(User, frozen=True, kw_only=True):
+    """A user as it was last written, with the ids of the edits that the writer knew."""
+
+    seen: frozenset[int] | None = None
+
+
+class StoredUser(NamedTuple):
+    """What is stored under one name. A deleted user may have left edits."""
+
+    user: User | None
+    edits: Sequence[UserEdit]
+
+
+def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
+    """The user with the edits that its row has missed. If there are any, it gets a version and a session generation
+    that neither side had, which refuses changes in progress and ends all sessions."""
+    user = User(**{field: getattr(row, field) for field in User.__struct_fields__})
+    missed = [one for one in edits if row.seen is not None and one.id not in row.seen]
+    user = next((one.value for one in missed if isinstance(one.value, User)), user)
+    missed = [one for one in missed if one.user_id == user.user_id]
+    if not missed:
+        return user
+    fields = asdict(user)
+    for one in missed:
+        if one.part in _FIELDS:
+            fields[one.part] = one.value
+        elif one.part == _PASSWORD:
+            fields["password_hash"] = next((each.value for each in edits if each.part == f"{_HASH} {one.id}"), "")
+    user, step = msgspec.convert(fields, User), sum(one.id for one in missed)
+    if user.policy:  # A restriction wins over what would get around it.
+        user = replace(user, password_hash="", role=Role.READ_ONLY if user.role is Role.ADMINISTRATOR else user.role)
+    return replace(user, version=user.version + step, sessions=user.sessions + step, ended=())
+
+
+def plan_save(realm: str, datacenter: str, stored: StoredUser, user: User) -> list[Write]:
+    """The writes that put the user in place of the stored one."""
+    before = stored.user if stored.user and stored.user.user_id == user.user_id else None
+    kept = stored.edits if before else ()
+    new = [_build_edit(user, f"{_WRITER} {datacenter}"), *_list_edits(before, user, kept)]
+    if before and before.password_hash != user.password_hash:
+        kept = [one for one in kept if not one.part.startswith(_HASH)]
+    edits = {one.row_name: one for one in (*kept, *new)}
+    text = _encode(UserRow(**asdict(user), seen=frozenset(one.id for one in edits.values())))
+    key = realm, "user", user.name
+    return [
+        Write(cql.CHANGE_IDENTITY, (*key, text)) if before else Write(cql.SAVE_IDENTITY, (*key, user.account, text)),
+        *(Write(cql.SAVE_IDENTITY, (realm, KIND, one.row_name, "", _encode(one))) for one in new),
+        *plan_drop(realm, (one for one in stored.edits if one.row_name not in edits)),
+    ]
+
+
+def plan_drop(realm: str, edits: Iterable[UserEdit]) -> list[Write]:
+    """The writes that remove these edits."""
+    return [Write(cql.DROP_IDENTITY, (realm, KIND, one.row_name)) for one in edits]
+
+
+def _list_edits(before: User | None, user: User, stored: Sequence[UserEdit]) -> Iterator[UserEdit]:
+    if before is None:
+        before = replace(user, password_hash="")
+        yield _build_edit(user, _CREATION, before)
+    for field in _FIELDS:
+        if getattr(user, field) != getattr(before, field):
+            yield _build_edit(user, field, getattr(user, field))
+    if user.password_hash == before.password_hash:
+        return
+    if before.password_hash and user.password_hash and user.sessions == before.sessions:
+        # A new password ends the sessions, so this is a new hash of the same one.
+        password = next((one for one in stored if (one.user_id, one.part) == (user.user_id, _PASSWORD)), None)
+    else:
+        password = _build_edit(user, _PASSWORD)
+        yield password
+    if password is not None:
+        yield replace(password, part=f"{_HASH} {password.id}", value=user.password_hash)
+
+
+def _build_edit(user: User, part: str, value: str | bool | User = "") -> UserEdit:
+    return UserEdit(user.name, user.user_id, part, (1 << 40) + secrets.randbits(40), value)
+
+
+def _encode(record: UserRow | UserEdit) -> str:
+    return msgspec.json.encode(record).decode()
