@@ -295,10 +295,11 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     }
     values |= metrics.watched()
     reported = {metric: value for metric, value in values.items() if is_leader or metric.scope is d.Scope.NODE}
+    router = engine.cluster.router
     troubles = metrics.list_public_troubles() if is_public else metrics.list_troubles()
     gauges: dict[d.Metric, Mapping[tuple[str, ...], float]] = {
         d.CACHE_SERVERS: _count_cache_servers(engine),
-        d.CACHE_MEMORY: _measure_cache_memory(engine, is_public),
+        d.CACHE_MEMORY: {(name,): server.memory_ratio for name, server in router.servers.items()} if router else {},
         d.TROUBLE: {(reason,): 1 for reason in troubles},
         d.QUEUE_STALLED: _measure_stalls(engine),
         d.QUEUE_DAMAGED: _count_damaged(engine),
@@ -306,15 +307,6 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     if depths is not None:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
     return Snapshot(now_ms=now_ms, depths=depths, watched=reported, gauges=gauges, topics=metrics.topics.list_all())
-
-
-def _measure_cache_memory(engine: Engine, is_public: bool) -> dict[tuple[str, ...], float]:
-    """The used share of each server's memory. A name may be an address, so a stranger gets numbers instead."""
-    servers = engine.cluster.router.servers if engine.cluster.router else {}
-    return {
-        (f"#{number}" if is_public else name,): servers[name].memory_ratio
-        for number, name in enumerate(sorted(servers), 1)
-    }
 
 
 def _count_cache_servers(engine: Engine) -> dict[tuple[str, ...], int]:
