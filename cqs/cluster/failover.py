@@ -5,6 +5,13 @@
     └── all have reached it for QUIET_S, doubled for each recent outage ◄──────────────────┘
         or most reach it, and no server that is in is well
 
+Servers that stall together return together, but the heartbeats may tell of one before the other. So a server must
+also have been down for ALONE_S, in total, while another was not:
+
+    x  ── stalled ────────────────────┤ reached
+    y  ── stalled ──────────────────────────┤ reached
+                                        ▲ y has been down for DOWN_S, and x is well: y's queues would move
+
 Every node watches, and the first by name writes. The write is conditional, so this needs no lease; waiting for the
 leader's to expire would delay the failover if the leader died with the server.
 """
@@ -22,7 +29,7 @@ from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.store.coordination import Coordination, Node
 
-DOWN_S = 3.0
+DOWN_S, ALONE_S = 3.0, 1.5
 QUIET_S, QUIET_S_MAX = 30.0, 1_800.0
 FORGIVEN_MS = 3_600_000
 """The outages of a server that has been in for this long no longer count."""
@@ -50,6 +57,10 @@ class Failover:
         """Since when most nodes have not reached each server, by the monotonic clock."""
         self._well_s: dict[str, float] = {}
         """Since when all have."""
+        self._alone_s: dict[str, float] = {}
+        """For how long each server that is down has been so while one that is in was not."""
+        self._any_up_s: float | None = None
+        """The time of the last observation, if a server that is in was not down then."""
 
     async def step(self, me: Node, nodes: Sequence[Node]) -> None:
         """Judges by one heartbeat's live nodes, in order of their names. Raises StoreUnavailable, OutcomeUnknown."""
@@ -68,6 +79,10 @@ class Failover:
         counts = {name: len(find_unreaching(nodes, name)) for name in servers.listed}
         self._down_s = {name: self._down_s.get(name, now_s) for name, count in counts.items() if 2 * count > len(nodes)}
         self._well_s = {name: self._well_s.get(name, now_s) for name, count in counts.items() if not count}
+        is_any_up = any(name not in self._down_s for name in servers.select(ServerState.IN))
+        passed_s = now_s - self._any_up_s if is_any_up and self._any_up_s is not None else 0.0
+        self._alone_s = {name: self._alone_s[name] + passed_s if name in self._alone_s else 0 for name in self._down_s}
+        self._any_up_s = now_s if is_any_up else None
 
     def _choose(self, servers: ServerList) -> list[ListedServer]:
         """The servers whose state must change, as they will be."""
@@ -79,6 +94,8 @@ class Failover:
             back = [server for server in outside if server.name not in self._down_s]
             if not back:
                 return []
+        else:
+            failed = [server for server in failed if self._alone_s[server.name] >= ALONE_S]
         return [
             *(_take_out(server, now_ms) for server in failed),
             *(msgspec.structs.replace(server, state=ServerState.IN, since_ms=now_ms) for server in back),

@@ -158,6 +158,32 @@ async def test_short_outages_do_not_add_up(town):
     assert town.stored.revision == 1
 
 
+async def test_servers_that_stall_together_stay_in_although_one_is_reached_a_heartbeat_later(town):
+    town.cut("x")
+    await town.pass_ms(1_000)
+    town.cut("y")
+    await town.pass_ms(10_000)
+    town.mend()
+    town.cut("x")
+    await town.pass_ms(1_000)
+    town.mend()
+    await town.pass_ms(5_000)
+
+    assert town.stored.revision == 1
+
+
+async def test_a_dead_server_is_taken_out_although_the_other_keeps_stalling(town):
+    for _ in range(3):
+        town.cut("x")
+        town.cut("y")
+        await town.pass_ms(2_000)
+        town.mend()
+        town.cut("x")
+        await town.pass_ms(2_000)
+
+    assert list_in(town) == ["y"]
+
+
 async def test_the_quiet_period_doubles_for_a_server_that_flaps_until_it_is_forgiven(town):
     waits = []
     for pause_ms in (0, 0, 0, FORGIVEN_MS):
