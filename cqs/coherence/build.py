@@ -107,6 +107,7 @@ class Coherence:
         )
         self.marks = DirtyMarks(
             clock=clock,
+            waiters=waiters,
             cache=cache,
             cluster=cluster,
             registry=registry,

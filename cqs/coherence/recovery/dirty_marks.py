@@ -50,6 +50,7 @@ import structlog
 
 from cqs import ids
 from cqs.cache.interface import QueueCache
+from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import LEASE_S
@@ -83,6 +84,7 @@ class DirtyMarks:
     cache: QueueCache
     cluster: Cluster
     registry: Registry
+    waiters: Waiters
     dirty: DirtySet
     fallback_leases: FallbackLeases
 
@@ -137,7 +139,9 @@ class DirtyMarks:
         await self._read_if_stale()
         if shard not in self.own:
             await self._cover(shard, (0, 0))
-        now_s = self._used_s[shard] = self.clock.monotonic_s()
+        now_s = self.clock.monotonic_s()
+        if not shard.is_fifo:  # The store serves no FIFO queue, and a mark that lingers would only stop it.
+            self._used_s[shard] = now_s
         return self._visible_s.get(shard, now_s) <= now_s
 
     async def publish(self, shard: Shard) -> None:
@@ -177,7 +181,7 @@ class DirtyMarks:
         if began_s < self._read_s:
             return
         self._read_s = began_s
-        self.foreign = {}
+        before, self.foreign = self.foreign, {}
         stored = {_to_key(mark) for mark in found if mark.node == me}
         for shard, own in list(self.own.items()):
             was_written_before = began_s >= self._visible_s[shard] - FRESH_S
@@ -188,6 +192,9 @@ class DirtyMarks:
         for mark in found:
             if mark.node != me:
                 self.foreign.setdefault((mark.storage_id, mark.shard), []).append(mark)
+        for storage_id, number in before:
+            if (storage_id, number) not in self.foreign:
+                self._wake_receives(storage_id)
 
     async def step(self) -> None:
         """The work of one heartbeat: brings this node's marks up to date, and cleans up after dead nodes."""
@@ -254,6 +261,13 @@ class DirtyMarks:
     def _forget(self, shard: Shard) -> None:
         for by_shard in (self.own, self._visible_s, self._used_s):
             by_shard.pop(shard, None)
+        self._wake_receives(shard.storage_id)
+
+    def _wake_receives(self, storage_id: int) -> None:
+        """A FIFO queue delivers again when its last mark is gone, and no message need come to wake its receives."""
+        queue = self.registry.of_storage(storage_id)
+        if queue is not None and queue.settings.is_fifo and shard_of(queue) not in self:
+            self.waiters.wake_all(queue.uid)
 
     def _list_abandoned(self) -> list[DirtyMark]:
         membership, homes = self.cluster.membership, self.cluster.homes

@@ -63,6 +63,25 @@ async def test_what_a_cut_off_node_was_sent_another_hands_out_at_the_next_beat()
     assert await b.bodies(queue) == ["one"]
 
 
+@pytest.mark.parametrize("name", "ab")
+async def test_a_repaired_fifo_queue_wakes_its_receives_at_the_next_beat(monkeypatch, name) -> None:
+    waits_for_marks(monkeypatch)
+    town, a, _, queue = await two_nodes("orders.fifo")
+    await a.send(queue, "one", "two")
+    (one,) = await a.receive(queue, 1)
+    town.cut(PLACE)
+    await delete(a.engine, queue, one.handle)
+    await town.beat()
+    town.mend()
+    await a.engine.coherence.repair.step()
+    waiter = town.nodes[name].engine.waiters.register(queue.uid, "account")
+
+    await town.beat("a", "b")
+
+    assert waiter.is_woken
+    assert await town.nodes[name].bodies(queue) == ["two"]
+
+
 async def test_receives_at_a_cut_off_node_do_not_stop_a_fifo_queue_on_the_others() -> None:
     town, a, b, queue = await two_nodes("orders.fifo")
     await b.send(queue, "one")
