@@ -5,6 +5,8 @@ microseconds instead of a timeout per call, and the queues on other servers noth
       ▲                                          ▲                                   │
       └───────────── the probe succeeds ─────────┼───────────────────────────────────┤
                                                  └──── the probe fails: pause * 2 ◄──┘
+
+A new connection that has passed its greeting counts as a successful probe, whatever is left of the pause.
 """
 
 from __future__ import annotations

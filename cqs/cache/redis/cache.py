@@ -1,7 +1,8 @@
 """QueueCache on one Redis server: each call runs a script there.
 
 A take whose answer was lost is retried once under its request id, so it returns the same messages: every take has an
-id. Any other failed call may have taken effect; all calls are safe to repeat.
+id. If that fails too, it is undone when the server answers again. Any other failed call may have taken effect; all
+calls are safe to repeat.
 
 A shard stays in the cache as long as it is used (`keep_ms`). During a fill it only lives from page to page, so a filler
 that dies leaves it absent.
@@ -43,10 +44,12 @@ from cqs.cache.interface import (
 from cqs.cache.overflow import Overflow
 from cqs.cache.redis import codec, inspection, keys
 from cqs.cache.redis.inspection import look, peek_page
-from cqs.cache.redis.replies import ConnectionLost, Reply
+from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
+from cqs.cache.redis.retries import Retries
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
+from cqs.errors import CacheUnavailable
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 from cqs.util.coalescer import Coalescer
@@ -88,6 +91,9 @@ class RedisCache:
         self._run, self._free = self.scripts.run, self.scripts.run_freeing
         self._takes = count()
         self._coalescer = Coalescer()
+        self._retries = Retries(server)
+        self._run_late = ShardScripts(server, keep_ms, now_ms, self._life + b"-late").run
+        """Runs a retry under another name, so that the server wakes this node's receives too: no caller is left to."""
 
     async def state(self, shard: Shard) -> ShardState:
         residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))
@@ -172,9 +178,14 @@ class RedisCache:
             try:
                 reply = await self._free(_TAKE, shard, freed, *words)
             except ConnectionLost:
-                if not await self.server.regained():
+                try:
+                    if not await self.server.regained():
+                        raise
+                    reply = await self._free(_TAKE, shard, freed, *words)
+                except CacheUnavailable:
+                    if slot:
+                        self._retries.add(partial(self._undo_take, shard, words))
                     raise
-                reply = await self._free(_TAKE, shard, freed, *words)
             received_ms, *received = cast("list[Any]", reply)
             if len(received) % 4 == 0:
                 return Taken(received=codec.decode_received(received, received_ms), revealed=revealed)
@@ -195,6 +206,25 @@ class RedisCache:
             is_replay=bool(request.request_id and is_replay),
         )
 
+    async def _undo_take(self, shard: Shard, words: Sequence[bytes | int]) -> None:
+        """Gives back what a failed take has hidden. Not for a client's request id, whose repeat may hold the messages.
+
+        this node                               Redis
+        ─────────                               ─────
+        take 7 ───────────────────────────────► stalled
+        gives up, and delivers nothing          resumes and runs take 7: m is hidden, and its FIFO group is locked
+        take 7 again, of no new messages ─────► replays m
+        gives m back ─────────────────────────► m is ready, and need not wait for its visibility timeout
+        """
+        _count_max, *same, _is_waiting, pool_version = words
+        reply = await self._run_late(_TAKE, shard, 0, *same, 0, pool_version)
+        received_ms, *received = cast("list[Any]", reply)
+        if lost := codec.decode_received(received[: len(received) // 4 * 4], received_ms):
+            self._give_back_later(shard, [one.ticket for one in lost])
+
+    def _give_back_later(self, shard: Shard, tickets: Sequence[Ticket]) -> None:
+        self._retries.add(partial(self._run_late, _GIVE_BACK, shard, *codec.encode_tickets(tickets)))
+
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version
         found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words))
@@ -210,7 +240,12 @@ class RedisCache:
         return found or [Outcome.GONE] * len(tickets)
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
-        return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.encode_tickets(tickets)))
+        try:
+            return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.encode_tickets(tickets)))
+        except CacheUnavailable as error:
+            if not isinstance(error, Refused):
+                self._give_back_later(shard, tickets)
+            raise
 
     async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
         return bool(await self._run(_REGISTER_POP, shard, *codec.encode_tickets(tickets)))

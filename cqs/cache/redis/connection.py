@@ -3,11 +3,17 @@
     call() ─► out buffer ─► one write per loop turn ─► Redis ─► hiredis.Reader ─► futures, in order of the calls
 
 redis-py costs 45 to 90 µs a call, this client 5 (hiredis packs and parses in C). Replies are matched by position, so a
-cancelled caller only drops its future and can't shift anybody's answer. Silence or a protocol error closes the
+cancelled caller only drops its future and can't shift anybody's answer. Long silence or a protocol error closes the
 connection and fails all outstanding calls, which may have taken effect. Reconnects with full jitter.
 
 A server is silent if calls wait and no byte arrives for `timeout_s`; one that keeps answering is busy, however long a
 call waits. Silence is counted in checks, not by the clock, so a stall of this process counts as one check at most.
+
+A silent server may only be stalled, and a call that is given up is in doubt, which costs more than a short wait. So
+silence is reported at once, for the failover to count from, but the calls wait for `grace_s` more:
+
+    last byte ──── timeout_s ────► is_silent ──── grace_s ────► the connection is closed, and its calls fail
+                                       └── a byte arrives: all calls get their answers
 """
 
 from __future__ import annotations
@@ -58,12 +64,14 @@ class Connection:
         on_ready: Callable[[Send], Coroutine[object, object, None]] | None = None,
         timeout_s: float = 1.0,
         on_push: Callable[[list[bytes]], None] | None = None,
+        grace_s: float = 0.0,
     ) -> None:
         self.address = self._target = address
         """The target is the master that the address's Sentinels named last, if it has any."""
         self._rng = rng
         self._on_ready = on_ready
         self._timeout_s = timeout_s
+        self._grace_checks = round(CHECKS_PER_TIMEOUT * grace_s / timeout_s)
         self._on_push = on_push
         self._transport: asyncio.Transport | None = None
         self._is_ready = self._is_closed = self._is_watching = False
@@ -82,13 +90,24 @@ class Connection:
         return self._is_ready
 
     @property
+    def is_closed(self) -> bool:
+        return self._is_closed
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the connection is kept although the server has not answered for `timeout_s`."""
+        return self._is_ready and self._silent_checks >= CHECKS_PER_TIMEOUT
+
+    @property
     def is_refused(self) -> bool:
         """Whether there is no connection although the server was reached."""
         return self._is_refused and not self._is_ready
 
     @property
     def reason(self) -> str:
-        """Why there is no connection, or was none last time, in words."""
+        """Why the connection is silent or missing, or was missing last time, in words."""
+        if self.is_silent:
+            return f"can't be reached: no answer for {self._timeout_s:.3g} s"
         return self._reason if self._is_refused else f"can't be reached: {self._reason}"
 
     async def connected(self, timeout_s: float) -> bool:
@@ -108,6 +127,7 @@ class Connection:
         """Idempotent; fails outstanding calls."""
         self._is_closed = True
         self.give_up("closed")
+        self._gained.set()  # Ends the waits in `connected`.
         if self._runner is not None:
             self._runner.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -154,7 +174,7 @@ class Connection:
         if not self._is_watching:
             return
         self._silent_checks += 1
-        if self._silent_checks >= CHECKS_PER_TIMEOUT:
+        if self._silent_checks >= CHECKS_PER_TIMEOUT + (self._grace_checks if self._is_ready else 0):
             self._is_watching = False
             self.give_up(f"no answer for {self._timeout_s:.3g} s")
         else:
@@ -210,6 +230,7 @@ class Connection:
         pause_s = RECONNECT_MIN_S
         while not self._is_closed:
             self._lost.clear()
+            began_s = self._loop.time()
             try:
                 if self.address.sentinels:
                     await self._find_master()
@@ -224,6 +245,8 @@ class Connection:
                 reason = in_words(error, self.address) or "timeout while connecting"
                 stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
                 self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
+                if self._loop.time() - began_s >= self._timeout_s / 2:
+                    pause_s = RECONNECT_MIN_S  # The attempt was pause enough, and a stall may end at any moment.
             first.set()
             await asyncio.sleep(self._rng.random() * pause_s)
             pause_s = min(pause_s * 2, RECONNECT_MAX_S)

@@ -31,7 +31,8 @@ class ScriptRunner(Protocol):
         """Runs one script as one atomic step. Raises CacheUnavailable."""
 
     async def regained(self) -> bool:
-        """After ConnectionLost: waits briefly for a new connection; whether there is one."""
+        """After ConnectionLost: waits briefly for a new connection; whether there is one. Raises CacheUnavailable if
+        the connection was closed for good."""
 
     def has_room(self, size: int) -> bool:
         """Whether the server may keep that many more bytes of content. If so they count as used until its memory is

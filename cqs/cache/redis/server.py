@@ -51,6 +51,8 @@ from cqs.errors import CacheUnavailable
 
 REGAIN_S = 0.5
 LOOK_S = 0.5
+GRACE_TIMEOUTS = 2
+"""Calls wait for a silent server for so many more timeouts. They fail before `cqs.cluster.failover` takes it out."""
 CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
 ENTRY_BYTES = 500
 """About what a FIFO message takes without its content; a standard one takes less."""
@@ -72,7 +74,7 @@ class RedisServer:
         get_installation: Callable[[], bytes] = bytes,
     ) -> None:
         self.address = address
-        self.link = Connection(address, rng, self._greet, timeout_s)
+        self.link = Connection(address, rng, self._greet, timeout_s, grace_s=GRACE_TIMEOUTS * timeout_s)
         self.process = ""
         """The run id that the server last gave."""
         self.required = ""
@@ -87,7 +89,7 @@ class RedisServer:
         self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = self._memory_max = self._new_entries = 0
         self._look_s = look_s
-        self._looks: asyncio.Task[None] | None = None
+        self._loops: list[asyncio.Task[None]] = []
         self._full, self._is_short = "", False
         self._memory_ratio = 0.0
         self._losses = 0
@@ -98,7 +100,11 @@ class RedisServer:
 
     @property
     def is_reached(self) -> bool:
-        return self.link.is_connected and not self._gate.is_open and not self._is_elsewhere
+        return self._is_answering and not self._gate.is_open and not self._is_elsewhere
+
+    @property
+    def _is_answering(self) -> bool:
+        return self.link.is_connected and not self.link.is_silent
 
     @property
     def _is_elsewhere(self) -> bool:
@@ -114,12 +120,15 @@ class RedisServer:
 
     async def start(self) -> None:
         await self.link.start()
-        self._looks = asyncio.create_task(self._look_after(), name=f"look after {self.address}")
+        self._loops = [
+            asyncio.create_task(self._tick(), name=f"tick for {self.address}"),
+            asyncio.create_task(self._look_after(), name=f"look after {self.address}"),
+        ]
 
     async def close(self) -> None:
-        if self._looks is not None:
-            self._looks.cancel()
-            await asyncio.gather(self._looks, return_exceptions=True)
+        for task in self._loops:
+            task.cancel()
+        await asyncio.gather(*self._loops, return_exceptions=True)
         await self.link.close()
 
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
@@ -160,6 +169,8 @@ class RedisServer:
                 await self.link.call(b"UNLINK", keys[0])
 
     async def regained(self) -> bool:
+        if self.link.is_closed:
+            raise CacheUnavailable(f"Redis {self.address}: closed")
         return await self.link.connected(REGAIN_S)
 
     def has_room(self, size: int) -> bool:
@@ -179,7 +190,7 @@ class RedisServer:
         return max(CAPACITY_MIN, int(ENTRY_SHARE * self._memory_max - self._used_bytes) // (8 * ENTRY_BYTES))
 
     async def report(self) -> ServerReport:
-        if not self.link.is_connected:
+        if not self._is_answering:
             return self._report(self.link.reason)
         try:
             fields = parse_info(await self.link.call(b"INFO"))
@@ -198,7 +209,7 @@ class RedisServer:
     @property
     def trouble(self) -> str:
         """Why its shards are not (fully) served from it, in words; "" = they are."""
-        return self._full if self.link.is_connected else self.link.reason
+        return self._full if self._is_answering else self.link.reason
 
     def _report(self, *problems: str) -> ServerReport:
         problems = (*problems, self._full) if self._full else problems
@@ -213,9 +224,7 @@ class RedisServer:
     async def _look_after(self) -> None:
         """Runs forever: checks whether the server is still fit, and how full it is. A check also serves as the
         breaker's probe, for a server that gets no calls."""
-        trouble = self.trouble
         while True:
-            self._life.tick()
             if self.link.is_connected:
                 try:
                     await self._examine(self.link.call)
@@ -225,6 +234,14 @@ class RedisServer:
                 else:
                     if self._gate.is_open and self._gate.may_call(_now_ms()):
                         self._gate.succeeded()
+            await asyncio.sleep(self._look_s)
+
+    async def _tick(self) -> None:
+        """Runs forever: shows that this node is awake, and logs changes of `trouble`. It never waits for the server,
+        whose stall would otherwise pass for a suspension of this node, and cost a refill."""
+        trouble = self.trouble
+        while True:
+            self._life.tick()
             if trouble != self.trouble:
                 trouble = self.trouble
                 _log.warning("redis_in_trouble" if trouble else "redis_in_order", server=str(self.address), why=trouble)
@@ -264,6 +281,7 @@ class RedisServer:
     async def _greet(self, send: Send) -> None:
         """Raises CacheUnavailable when the server is unhealthy, so that the connection is not used."""
         await self._examine(send)
+        self._gate.succeeded()
 
 
 def _now_ms() -> float:

@@ -33,8 +33,8 @@ async def node(address: Path, seed: int = 0, installation: bytes = b"") -> Async
     )
     cache = RedisCache(server, rng)
     await server.start()
-    assert server._looks is not None
-    server._looks.cancel()
+    for task in server._loops:
+        task.cancel()
     try:
         yield cache
     finally:
