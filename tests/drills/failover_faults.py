@@ -29,27 +29,27 @@ FIFO_BACK, SPARED = "ms until its FIFO queues delivered again", "ms for the slow
 
 async def one_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """One of two servers dies for good. The queues of the other keep delivering, and are not filled again."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         dead, other = await _choose(place, run, witnesses)
-        spared, before = witnesses.on(other), await _read_epochs(place.servers[other], witnesses.on(other))
+        spared, before = witnesses.on(other), await read_epochs(place.servers[other], witnesses.on(other))
         async with fault(run, "Redis dead"):
             await asyncio.to_thread(place.servers[dead].stop)
-            with _reported(run, FIFO_BACK):
+            with reported(run, FIFO_BACK):
                 moved = asyncio.ensure_future(witnesses.probe(witnesses.on(dead)))
                 while not moved.done():
-                    with _reported(run, SPARED):
+                    with reported(run, SPARED):
                         await witnesses.probe(spared)
                     await asyncio.wait([moved], timeout=POLL_S)
                 await moved
             await run.probe(place.ports())
         await witnesses.wait_until(dead, ServerState.OUT)
-        after = await _read_epochs(place.servers[other], spared)
+        after = await read_epochs(place.servers[other], spared)
         witnesses.expect(after == before, "the other server keeps its queues as they are")
 
 
 async def flapping(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """One of two servers keeps dying and restarting. Its queues move once, and stay where they are."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         name, _ = await _choose(place, run, witnesses)
         async with fault(run, "Redis flapping"):
             await _flap(place.servers[name], scale)
@@ -64,7 +64,7 @@ async def flapping(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
 
 async def cut_from_one(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """One node can't reach a server, and the other can. It stays in, and its queues keep delivering."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         before, link = await witnesses.read_list(), rng.choice(place.redis_links)
         async with fault(run, "Redis cut off from one node"):
             link.cut()
@@ -77,17 +77,17 @@ async def cut_from_one(place: Place, run: Run, scale: Scale, rng: random.Random)
 
 async def paused_and_back(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """One of two servers is paused until it is out, and is taken back with messages that were deleted meanwhile."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         name, _ = await _choose(place, run, witnesses)
         with slow_readers(run):
             await asyncio.sleep(FLAP_S)
         async with fault(run, "Redis stopped"):
             with paused(place.servers[name]):
-                with _reported(run, FIFO_BACK):
+                with reported(run, FIFO_BACK):
                     await witnesses.probe(witnesses.on(name))
                 await run.probe(place.ports())
         await witnesses.wait_until(name, ServerState.OUT)
-        with _reported(run, "ms until it was taken back"):
+        with reported(run, "ms until it was taken back"):
             await witnesses.wait_until(name, ServerState.IN)
         async with fault(run, "Redis taken back"):
             await asyncio.sleep(scale.pause_s)
@@ -96,7 +96,7 @@ async def paused_and_back(place: Place, run: Run, scale: Scale, rng: random.Rand
 
 async def all_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """Both servers die, and the store serves the standard queues. Then one restarts, and takes over all queues."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         dead, back = await _choose(place, run, witnesses)
         async with fault(run, "all Redis servers dead"):
             await asyncio.gather(*(asyncio.to_thread(server.stop) for server in place.servers.values()))
@@ -104,7 +104,7 @@ async def all_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
             await witnesses.probe([one for one in witnesses.all if not one.shard.is_fifo])
             await run.probe(place.ports(), has_cache=False)
             await asyncio.to_thread(place.servers[back].start)
-            with _reported(run, FIFO_BACK):
+            with reported(run, FIFO_BACK):
                 await witnesses.probe(witnesses.all)
         await witnesses.wait_until(dead, ServerState.OUT)
 
@@ -112,20 +112,20 @@ async def all_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
 async def one_dead_one_paused(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """One server dies for good while the other is paused: all nodes serve from the store, then hand over to a cache
     with old contents and to fills."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         dead, other = await _choose(place, run, witnesses)
         async with fault(run, "Redis dead, the other stopped"):
             await asyncio.to_thread(place.servers[dead].stop)
             with paused(place.servers[other]):
                 await asyncio.sleep(8)
                 await run.probe(place.ports(), has_cache=False)
-            with _reported(run, FIFO_BACK):
+            with reported(run, FIFO_BACK):
                 await witnesses.probe(witnesses.all)
 
 
 async def added_and_removed(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """`cqs redis` adds a second server through one node, and removes the first through the other."""
-    async with _under_load(place, run) as witnesses:
+    async with under_load(place, run) as witnesses:
         added = await place.start_redis()
         with slow_readers(run):
             async with fault(run, "Redis added"):
@@ -141,7 +141,7 @@ async def added_and_removed(place: Place, run: Run, scale: Scale, rng: random.Ra
 
 
 @asynccontextmanager
-async def _under_load(place: Place, run: Run) -> AsyncIterator[Witnesses]:
+async def under_load(place: Place, run: Run) -> AsyncIterator[Witnesses]:
     async with witnessed(run, place.options()) as witnesses:
         await run.reached(0.1)
         yield witnesses
@@ -154,7 +154,7 @@ async def _choose(place: Place, run: Run, witnesses: Witnesses) -> tuple[str, st
     return name, other
 
 
-async def _read_epochs(server: RedisProcess, witnesses: list[Witness]) -> list[bytes]:
+async def read_epochs(server: RedisProcess, witnesses: list[Witness]) -> list[bytes]:
     """Each fill of a queue begins a new epoch."""
     return [await redis_says(server, "HGET", state_key(one.shard).decode(), "epoch") for one in witnesses]
 
@@ -185,7 +185,7 @@ def paused(server: RedisProcess) -> Iterator[None]:
 
 
 @contextmanager
-def _reported(run: Run, what: str) -> Iterator[None]:
+def reported(run: Run, what: str) -> Iterator[None]:
     """Reports how long the block took; of several, the longest."""
     began_s, told = time.monotonic(), run.history.told
     yield

@@ -92,7 +92,7 @@ class Witnesses:
             number, is_fifo = number + 1, min(missing)[1]
             attributes = {"VisibilityTimeout": str(HIDDEN_S)} | ({"FifoQueue": "true"} if is_fifo else {})
             name = f"witness{number}{'.fifo' * is_fifo}"
-            url = (await self._call("CreateQueue", QueueName=name, Attributes=attributes))["QueueUrl"]
+            url = (await self.call("CreateQueue", QueueName=name, Attributes=attributes))["QueueUrl"]
             witness = Witness(url, *await self.locate(url))
             if (witness.server, is_fifo) in missing:
                 missing.remove((witness.server, is_fifo))
@@ -107,7 +107,7 @@ class Witnesses:
         """Each queue still delivers, and its held message can be deleted with the receipt handle from before."""
         await self.probe(self.all)
         for witness in self.all:
-            await self._call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=witness.held)
+            await self.call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=witness.held)
             if witness.shard.is_fifo:
                 await self._receive(witness, "behind")
 
@@ -115,7 +115,7 @@ class Witnesses:
         await self._send(witness, "held", "held")
         witness.held = await self._receive(witness, "held")
         # A standard receive does not wait until its lease is stored; this call does.
-        await self._call(
+        await self.call(
             "ChangeMessageVisibility", QueueUrl=witness.url, ReceiptHandle=witness.held, VisibilityTimeout=HIDDEN_S
         )
         if witness.shard.is_fifo:
@@ -131,19 +131,19 @@ class Witnesses:
         if not witness.probe:
             await self._send_probe(witness)
         if handle := await self._receive(witness, witness.probe, hidden_s=self._run.load.hidden_s):
-            await self._call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=handle)
+            await self.call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=handle)
         witness.probe = ""
 
     async def _send(self, witness: Witness, body: str, group: str) -> None:
         fifo = {"MessageGroupId": group, "MessageDeduplicationId": body} if witness.shard.is_fifo else {}
-        await self._call("SendMessage", QueueUrl=witness.url, MessageBody=body, **fifo)
+        await self.call("SendMessage", QueueUrl=witness.url, MessageBody=body, **fifo)
 
     async def _receive(self, witness: Witness, body: str, hidden_s: int = HIDDEN_S) -> str:
         """Returns the receipt handle of that body; "" = it never came."""
         give_up_s, name = time.monotonic() + PATIENCE_S, witness.url.rpartition("/")[2]
         members = {"MaxNumberOfMessages": 10, "WaitTimeSeconds": 1, "VisibilityTimeout": hidden_s}
         while time.monotonic() < give_up_s:
-            answer = await self._call("ReceiveMessage", QueueUrl=witness.url, wait_s=1, **members)
+            answer = await self.call("ReceiveMessage", QueueUrl=witness.url, wait_s=1, **members)
             handles = {one["Body"]: str(one["ReceiptHandle"]) for one in answer.get("Messages", [])}
             for other in handles.keys() - {body}:
                 self.expect(False, f"{name} does not deliver {other}, which is held, blocked or deleted")
@@ -152,7 +152,7 @@ class Witnesses:
         self.expect(False, f"{name} delivers {body}")
         return ""
 
-    async def _call(self, action: str, **members: Any) -> dict[str, Any]:
+    async def call(self, action: str, **members: Any) -> dict[str, Any]:
         """Retries as the load does, but outside its history."""
         with closing(Client(self._run.ports, History(), random.Random(), tries=32)) as client:
             answer = await client.call(action, **members)

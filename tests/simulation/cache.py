@@ -1,7 +1,8 @@
 """The stand-in for Redis: a server built on the memory cache, and one node's connection to it.
 
 As with Redis, a connection carries its calls in order, and the loss of one fails all that are outstanding. Those that a
-paused server has accepted still take effect when it resumes.
+paused server has accepted still take effect when it resumes. Calls outwait a short stall, and a take or a release that
+has failed is given back on the next connection.
 """
 
 from __future__ import annotations
@@ -9,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
-from copy import copy
+from copy import copy, deepcopy
 
 from cqs.cache.interface import Residency, ServerReport, Taken
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import FILL_LEASE_MS
+from cqs.cache.redis.server import GRACE_TIMEOUTS
 from cqs.clock import Clock
 from cqs.errors import CacheUnavailable
 from cqs.sharding.server_list import ListedServer
@@ -24,6 +26,7 @@ from tests.simulation.trace import FAULT
 
 CACHE = "cache"
 TIMEOUT_MS, LOOK_S, RECONNECT_S = 1_000, 0.5, 0.05
+GIVE_UP_MS, PAUSED_POLL_MS = (1 + GRACE_TIMEOUTS) * TIMEOUT_MS, 250
 _FREEING = {"put", "fill", "reveal", "hide", "give_back", "redelay", "remove", "postpone"}
 
 
@@ -39,6 +42,9 @@ class SharedCache(MemoryCache):
     @property
     def is_used(self) -> bool:
         return bool(self._shards)
+
+    def take_snapshot(self) -> SharedCache:
+        return deepcopy(self, {id(self._clock): self._clock, id(self._rng): self._rng})
 
     def describe(self, shard: Shard, server: str) -> Origin:
         return Origin(round(self._clock.monotonic_s() * 1_000), round(self._filled_s[shard] * 1_000), server)
@@ -102,12 +108,25 @@ class CacheHost:
         self.cache = SharedCache(self._clock, self.network.rng, self._body_budget_bytes)
         self.cache.capacity = self._capacity
 
+    def restore(self, snapshot: SharedCache) -> None:
+        """The server has older data under the same run id, as after a failover and back. Connections are lost."""
+        self.network.touch(self.name)
+        self.cache = snapshot
+        self.backlog.clear()
+        for link in self.links:
+            link.disconnect()
+        self.begin_incarnation()
+
+    def begin_incarnation(self) -> None:
+        """To the scripts, a shard of another incarnation is absent."""
+        self.flush()
+
     def resume(self) -> None:
         self.is_paused = False
         while self.backlog:
             self.backlog.pop(0)()
 
-    def execute(self, caller: CacheLink, name: str, args: tuple, named: dict):
+    def execute(self, caller: CacheLink, name: str, args: tuple, named: dict, *, is_late: bool = False):
         self.cache.end_abandoned_fills()
         result = finish(getattr(self.cache, name)(*args, **named))
         self.network.trace.add(caller.node, f"{self.name}.{name}", (*args, named) if named else args, result)
@@ -115,7 +134,7 @@ class CacheHost:
             self.on_take(result, self.cache.describe(args[0], self.name))
         if name in _FREEING or (name == "take" and result.revealed):
             for link in self.links:
-                if link is not caller:
+                if is_late or link is not caller:
                     link.notify(args[0])
         return result
 
@@ -129,12 +148,19 @@ class CacheLink:
     def __init__(self, host: CacheHost, node: str) -> None:
         self.node, self._host, self._network = node, host, host.network
         self.cache = self.wakeups = self
-        self.is_reached = False
+        self._is_connected = False
+        self._missed_looks = 0
+        self._owed: list[tuple] = []
+        """The arguments of each `give_back` that waits for the server."""
         self.run_id = ""
         self._connection = 0
         self._free_ms = 0
         """When the last request arrives, or the last lost one is given up."""
         self._waiters = None
+
+    @property
+    def is_reached(self) -> bool:
+        return self._is_connected and self._missed_looks * LOOK_S * 1_000 < TIMEOUT_MS
 
     def __getattr__(self, name: str):
         getattr(MemoryCache, name)
@@ -146,7 +172,8 @@ class CacheLink:
         return call
 
     async def _call(self, name: str, args: tuple, named: dict):
-        if not self.is_reached:
+        if not self._is_connected:
+            self._owe(name, args)
             self._network.touch(self.node)
             raise CacheUnavailable(self.trouble)
         network, host, connection = self._network, self._host, self._connection
@@ -162,7 +189,7 @@ class CacheLink:
             fate = Fate.REFUSED
         elif (self.node, host.name) in network.cuts:
             fate = network.rng.choice((Fate.LOST, Fate.REFUSED))
-            await asyncio.sleep(TIMEOUT_MS / 1_000 if fate is Fate.LOST else 0)
+            await asyncio.sleep(GIVE_UP_MS / 1_000 if fate is Fate.LOST else 0)
         elif host.is_paused:
             return await self._call_paused(connection, name, args, named)
         if fate in (Fate.FINE, Fate.SLOW, Fate.UNANSWERED):
@@ -171,28 +198,47 @@ class CacheLink:
                 await network.spring_traps(self.node, name, is_after=True)
             if fate is not Fate.UNANSWERED:
                 return result
+            self._undo(name, args, result)
         raise self._give_up(connection, name, args, fate)
 
     async def _call_paused(self, connection: int, name: str, args: tuple, named: dict):
-        results = []
+        results, is_given_up = [], False
+
+        def execute() -> None:
+            results.append(self._host.execute(self, name, args, named))
+            if is_given_up:
+                self._undo(name, args, results[0])
+
         self._network.touch(self.node)
-        self._host.backlog.append(lambda: results.append(self._host.execute(self, name, args, named)))
-        for _ in range(4):
-            await asyncio.sleep(TIMEOUT_MS / 4_000)
+        self._host.backlog.append(execute)
+        for _ in range(GIVE_UP_MS // PAUSED_POLL_MS):
+            await asyncio.sleep(PAUSED_POLL_MS / 1_000)
             if results:
                 return results[0]
+            if connection != self._connection:
+                break
+        is_given_up = True
         raise self._give_up(connection, name, args, Fate.UNANSWERED)
+
+    def _undo(self, name: str, args: tuple, result) -> None:
+        if name == "take" and result.received and not args[1].request_id:
+            self._owed.append((args[0], [one.ticket for one in result.received]))
+
+    def _owe(self, name: str, args: tuple) -> None:
+        if name == "give_back":
+            self._owed.append(args)
 
     def _give_up(self, connection: int, name: str, args: tuple, fate: Fate) -> CacheUnavailable:
         self._network.trace.add(self.node, f"{self._host.name}.{name}", args, fate)
         self._network.touch(self.node)
+        self._owe(name, args)
         if connection == self._connection:
-            self._disconnect()
+            self.disconnect()
             asyncio.get_running_loop().call_later(RECONNECT_S, lambda: self in self._host.links and self._look())
         return CacheUnavailable(f"{name}: {fate.value}")
 
-    def _disconnect(self) -> None:
-        self.is_reached, self._free_ms = False, 0
+    def disconnect(self) -> None:
+        self._is_connected, self._free_ms = False, 0
         self._connection += 1
 
     @property
@@ -211,27 +257,29 @@ class CacheLink:
         if self in self._host.links:
             self._host.links.remove(self)
             self._watching.cancel()
-            self._disconnect()
+            self.disconnect()
 
     async def _watch(self) -> None:
-        was_well = True
         while True:
             await asyncio.sleep(LOOK_S)
-            is_well = self._look()
-            if self.is_reached and not is_well and not was_well:
-                self._disconnect()
-            was_well = is_well
+            if not self._look():
+                self._missed_looks += 1
+                if self._is_connected and self._missed_looks * LOOK_S * 1_000 >= GIVE_UP_MS:
+                    self.disconnect()
 
     def _look(self) -> bool:
         """Whether the server answers; connects if need be."""
         host = self._host
         if not host.run_id or host.is_paused or (self.node, host.name) in self._network.cuts:
             return False
-        if not self.is_reached or self.run_id != host.run_id:
-            self._disconnect()
-            self.is_reached, self.run_id = True, host.run_id
-            if self._waiters is not None:
-                self._waiters.wake_first(lambda _: True)
+        has_missed_wakeups, self._missed_looks = not self.is_reached or self.run_id != host.run_id, 0
+        if not self._is_connected or self.run_id != host.run_id:
+            self.disconnect()
+            self._is_connected, self.run_id = True, host.run_id
+        while self._owed:
+            host.execute(self, "give_back", self._owed.pop(), {}, is_late=True)
+        if has_missed_wakeups and self._waiters is not None:
+            self._waiters.wake_first(lambda _: True)
         return True
 
     def keep_from(self, run_id: str) -> None:

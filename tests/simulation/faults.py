@@ -27,6 +27,7 @@ CALLS = (
 )  # fmt: skip
 TRAP_S = 3.0
 """A trap that no node has sprung by then strikes any node."""
+STALL_PERIOD_S = 5.0
 
 
 @contextmanager
@@ -122,6 +123,37 @@ def pause_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
+def stall_caches(world: World, node: SimulatedNode):
+    """All servers of a data centre stall together, again and again, as in throttled containers."""
+
+    async def stall() -> None:
+        while True:
+            stall_s = world.rng.choice(world.plan.stalls_s)
+            for host in hosts:
+                host.is_paused = True
+            await asyncio.sleep(stall_s)
+            for host in hosts:
+                host.resume()
+            await asyncio.sleep(STALL_PERIOD_S - stall_s)
+
+    hosts = world.hosts[node.datacenter]
+    stalling = world.keyspace.start(stall())
+    yield
+    stalling.cancel()
+    for host in hosts:
+        host.resume()
+
+
+@contextmanager
+def revert_cache(world: World, node: SimulatedNode):
+    """At the end, a server returns with its run id and the data that it had at the beginning."""
+    host = _pick_host(world, node)
+    snapshot = host.cache.take_snapshot()
+    yield
+    host.restore(snapshot)
+
+
+@contextmanager
 def change_servers(world: World, node: SimulatedNode):
     """An operator removes a server that is listed, or adds one that is not."""
     name = _pick_host(world, node).name
@@ -167,7 +199,8 @@ FAULTS = [
     kill_node, stop_node, pause_node, cut_off_from_store, cut_off_from_cache, kill_cache, flush_cache, pause_cache,
     change_servers, disturb_store, disturb_cache, lose_partition,
 ]  # fmt: skip
-_BY_NAME = {fault.__name__: fault for fault in (*FAULTS, part_datacenters, move_traffic, kill_leader, stall_and_flush)}
+_ADDED_BY_PLANS = (part_datacenters, move_traffic, kill_leader, stall_and_flush, stall_caches, revert_cache)
+_BY_NAME = {fault.__name__: fault for fault in (*FAULTS, *_ADDED_BY_PLANS)}
 
 
 async def inject(world: World) -> None:

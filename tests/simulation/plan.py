@@ -29,6 +29,8 @@ class Plan:
     """How long faults strike, and the mean time between two."""
     lengths_s: tuple[float, ...] = ()
     """How long one may last."""
+    stalls_s: tuple[float, ...] = (0.4, 1.3, 1.3, 3.5)
+    """How long each stall of `stall_caches` may last."""
     pause_s: float = 0.5
     """The mean time between two receives of a consumer."""
     peek_share: float = 0.0
@@ -74,6 +76,7 @@ def draw_plan(seed: int) -> Plan:
         faults = (*plan.faults, *["part_datacenters"] * 3)
         plan = replace(plan, faults=faults, operations=12, lengths_s=(0.5, 7.0, 14.0))
     plan = _add_retention(random.Random(f"retention {seed}"), plan)
+    plan = _add_cache_faults(random.Random(f"cache faults {seed}"), plan)
     kind = rng.random()
     if kind < 0.6:
         return plan
@@ -82,6 +85,11 @@ def draw_plan(seed: int) -> Plan:
     if kind < 0.85:
         plan = _add_shards(rng, plan)
     return _add_single_delivery(rng, plan) if kind >= 0.8 else plan
+
+
+def _add_cache_faults(rng: random.Random, plan: Plan) -> Plan:
+    added = [name for name in ("stall_caches", "revert_cache") if rng.random() < 0.2]
+    return replace(plan, faults=(*plan.faults, *added))
 
 
 def _add_retention(rng: random.Random, plan: Plan) -> Plan:

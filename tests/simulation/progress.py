@@ -64,7 +64,7 @@ def flush_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
 
 WITHOUT_CACHE = (kill_all_caches, pause_all_caches)
 WITHOUT_NODE = (faults.pause_node, faults.cut_off_from_store)
-OUTAGES = (*WITHOUT_CACHE, flush_all_caches, *WITHOUT_NODE)
+OUTAGES = (*WITHOUT_CACHE, flush_all_caches, faults.stall_caches, *WITHOUT_NODE)
 
 
 async def demand(world: World, clients: list[Clients]) -> list[Violation]:
