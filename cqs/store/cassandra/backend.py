@@ -60,7 +60,7 @@ class CassandraBackend(Backend):
         self._repairs = RepairWatch(self.store, clock, partial(repair_history.read_status, ask, self._options.keyspace))
 
     async def open_identities(self) -> IdentityStore:
-        return CassandraIdentities(self.store.session)
+        return CassandraIdentities(self.store.session, self.require)
 
     def find_peers(self) -> Peers:
         store = self.store

@@ -177,11 +177,12 @@ def _assess_paxos(part: str, variant: str) -> Finding:
 def _check_tombstones(options: Options, found: ProbeResult) -> Iterator[Finding]:
     if nodes := [node for node in found.nodes if 0 < node.tombstones_max <= STOCK_TOMBSTONES_MAX]:
         limit = min(node.tombstones_max for node in nodes)
+        leases = limit // LEASE_TOMBSTONES
         yield warning(
             "tombstones",
             f"Cassandra at {_name_some([node.address for node in nodes])} will log warnings about written "
             f"tombstones once a queue has had about {limit // CLAIM_TOMBSTONES:,} FIFO sends that are not compacted "
-            f"away yet, {limit // LEASE_TOMBSTONES:,} receives that are hidden until the same minute, or "
+            f"away yet, {leases:,} {plural(leases, 'receive')} hidden until the same minute, or "
             f"{limit * options.rows:,} deletes within gc_grace; no call fails because of that",
             f"raise {TOMBSTONES_SETTING} in cassandra.yaml: see Guardrails in docs/reference/databases.md",
         )

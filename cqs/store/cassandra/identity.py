@@ -16,7 +16,8 @@ from hashlib import blake2b
 
 import msgspec
 
-from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.errors import OutcomeUnknown, StoreUnavailable, UnsupportedOperation
+from cqs.features import USER_EDITS, Feature, require_nothing
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, RewrappedKeys, SealingKeys, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra import user_edits
@@ -40,8 +41,8 @@ _encode = msgspec.json.Encoder().encode
 class CassandraIdentities:
     """An `IdentityStore` over the session of an open store. Belongs to one event loop."""
 
-    def __init__(self, session: Session) -> None:
-        self._session = session
+    def __init__(self, session: Session, require: Callable[[Feature], Awaitable[None]] = require_nothing) -> None:
+        self._session, self._require = session, require
         self._accounts = Definitions(Account)
         self._users = Definitions(UserRow)
         self._edits = Definitions(UserEdit)
@@ -118,9 +119,17 @@ class CassandraIdentities:
             stored = await self._read_user(user.name)
             if await self._find("account", user.account) is None or not may_replace(user, stored.user):
                 return None
-            return user_edits.plan_save(REALM, self._session.datacenter, stored, user)
+            return await self._plan_save(stored, user)
 
         return await self._change(plan, lambda: self._is("user", user.name, user))
+
+    async def _plan_save(self, stored: StoredUser, user: User) -> list[Write]:
+        """While an older node runs, the user is written as that one does, so that all nodes read the same user."""
+        try:
+            await self._require(USER_EDITS)
+        except UnsupportedOperation:
+            return [Write(cql.SAVE_IDENTITY, (REALM, *locate(user), _encode(user).decode()))]
+        return user_edits.plan_save(REALM, self._session.datacenter, stored, user)
 
     async def save_key(self, key: AccessKey, account: str = "") -> bool:
         return await self._save("key", key.key_id, key.user, key, account)
@@ -136,7 +145,7 @@ class CassandraIdentities:
                     known = users.get(one.name, StoredUser(None, ()))
                     if not may_replace(one, known.user):
                         return None  # Another data centre's change has arrived, under the same version.
-                    writes += user_edits.plan_save(REALM, self._session.datacenter, known, one)
+                    writes += await self._plan_save(known, one)
                 else:
                     writes.append(Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())))
                 if isinstance(one, SealingKeys):
