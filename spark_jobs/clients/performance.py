@@ -90,7 +90,8 @@ def judge_pace(
         f"were acknowledged within {run.late_p99_ms:,.0f} ms of when they were due."
     )
     slowest_ms = max(run.slowest_p99_ms or 0, run.receive_p99_ms or 0)
-    if (lag_ms := run.lag_p99_ms or 0) > (slowest_ms if slowest_ms > LATE_MS else LAG_MS):
+    lag_ms = run.lag_p99_ms or 0
+    if lag_ms > LAG_MS and (slowest_ms <= LATE_MS or (lag_ms > slowest_ms and not has_queued)):
         advice = "it sends to a FIFO group one by one, so lower --speed" if has_queued else "give --master more cores"
         return Pace.GENERATOR, f"{facts} The generator itself was up to {lag_ms:,.0f} ms late: {advice}."
     if (run.errors or 0) > ERROR_SHARE * sum(one.calls for one in run.actions.values()):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import Any
 
@@ -23,10 +24,13 @@ class Client:
             for is_query in (False, True)
         }
         self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
+        self._thread = ThreadPoolExecutor(1, "replay client")
+        """The caller's own thread may run an event loop already, as a notebook's does."""
 
     def call(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
         """Returns the response, in which the members `texts` are texts."""
-        return self._runner.run(self._by_protocol[self.access.is_query].call(action, request, *texts))
+        calling = self._by_protocol[self.access.is_query].call(action, request, *texts)
+        return self._thread.submit(self._runner.run, calling).result()
 
     def negotiate(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
         """Like `call`, for an action that may be repeated: tries the Query protocol if JSON is not understood, and
@@ -52,5 +56,6 @@ class Client:
 
     def close(self) -> None:
         for connections in self._by_protocol.values():
-            self._runner.run(connections.close())
-        self._runner.close()
+            self._thread.submit(self._runner.run, connections.close())
+        self._thread.submit(self._runner.close)
+        self._thread.shutdown()

@@ -6,6 +6,7 @@ import asyncio
 import errno
 from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any, cast
 
@@ -16,6 +17,8 @@ TIMEOUT_S = 60.0
 """It covers the longest long poll, and a server under overload."""
 CONNECT_S_MAX = AVOID_S = 10.0
 """After a node has failed, the others get its calls for AVOID_S."""
+HANDSHAKES_MAX = 2
+"""For one node at a time. Otherwise TLS handshakes would slow it down, and each slow answer would cause more."""
 SMALL_BYTES, LARGE_READS_MAX, RESPONSE_BYTES_MAX = 65_536, 8, 32 << 20
 """Only so many responses are read beyond SMALL_BYTES at a time: a thousand receives may get ten MiB each."""
 
@@ -75,6 +78,15 @@ class _Node:
     codec: Codec
     idle: list[_Connection] = field(default_factory=list)
     avoided_until_s: float = 0.0
+    handshakes: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(HANDSHAKES_MAX))
+
+    def take_idle(self, now_s: float) -> _Connection | None:
+        while self.idle:
+            connection = self.idle.pop()
+            if not connection.transport.is_closing() and now_s - connection.used_s < IDLE_S_MAX:
+                return connection
+            connection.transport.abort()
+        return None
 
 
 class Connections:
@@ -127,14 +139,16 @@ class Connections:
             self._nodes.rotate(-1)
             if (node := self._nodes[-1]).avoided_until_s <= now_s:
                 break
-        while node.idle:
-            connection = node.idle.pop()
-            if not connection.transport.is_closing() and now_s - connection.used_s < IDLE_S_MAX:
-                return node, connection
-            connection.transport.abort()
+        if idle := node.take_idle(now_s):
+            return node, idle
         settings = node.codec.settings
         try:
-            async with asyncio.timeout(min(self._timeout_s, CONNECT_S_MAX)):
+            async with (
+                asyncio.timeout(min(self._timeout_s, CONNECT_S_MAX)),
+                node.handshakes if settings.tls else nullcontext(),
+            ):
+                if idle := node.take_idle(loop.time()):
+                    return node, idle
                 _, connection = await loop.create_connection(
                     _Connection, settings.host, settings.port, ssl=settings.tls
                 )

@@ -51,7 +51,9 @@ class Answer(msgspec.Struct, frozen=True):
 
     @property
     def headline(self) -> str:
-        return self.pace + ", but the calls were not the recorded ones" * (not self.is_same_load)
+        return self.pace + ", but the calls were not the recorded ones" * (
+            self.pace is Pace.KEPT and not self.is_same_load
+        )
 
 
 def render_pace(answer: Answer) -> str:

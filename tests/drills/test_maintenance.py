@@ -164,7 +164,7 @@ def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
                 node.run_nodetool(*(names.get(word, word) for word in load))
     repair(nodes)
     with redis.Redis.from_url(cluster.redises[0].url) as server:
-        server.flushall()
+        server.set("cqs:origin", "restored")
     subprocess.run([sys.executable, "-m", "cqs", *reseal, "--data-dir", backup], check=True, timeout=WAIT_S)
     cluster.apis[0].start()
 

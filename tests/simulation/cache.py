@@ -123,6 +123,8 @@ class CacheHost:
 
     def resume(self) -> None:
         self.is_paused = False
+        for link in self.links:
+            link.end_silence()
         while self.backlog:
             self.backlog.pop(0)()
 
@@ -266,6 +268,11 @@ class CacheLink:
                 self._missed_looks += 1
                 if self._is_connected and self._missed_looks * LOOK_S * 1_000 >= GIVE_UP_MS:
                     self.disconnect()
+
+    def end_silence(self) -> None:
+        """A server that resumes answers the look that waits, even if it stalls again before the next."""
+        if self._is_connected:
+            self._look()
 
     def _look(self) -> bool:
         """Whether the server answers; connects if need be."""

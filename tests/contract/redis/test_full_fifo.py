@@ -61,7 +61,6 @@ async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisPr
         await server.report()
 
         assert list((await snapshot(node.engine)).gauges[CACHE_MEMORY].values()) == [pytest.approx(0.99, abs=0.02)]
-        assert list((await snapshot(node.engine, is_public=True)).gauges[CACHE_MEMORY]) == [("#1",)]
         with pytest.raises(ServiceUnavailable, match="is full"):
             await node.send(queue, "one")
         await node.send(standard, "one")

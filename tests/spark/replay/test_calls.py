@@ -174,6 +174,7 @@ def test_the_guides_example_goes_from_a_bucket_to_a_server_with_tls_and_keys(jou
         assert run_command(words) == 0
 
     assert [view["totals"]["acknowledged"] for view in read_report(tmp_path / "staging")["views"].values()] == [920] * 2
+    assert read_report(tmp_path / "staging")["performance"]["run"]["errors"] == 0
 
 
 def kill_under_load(server):

@@ -82,3 +82,8 @@ def test_the_targets_key_takes_nothing_from_the_buckets(monkeypatch):
     monkeypatch.setenv("REPLAY_AWS_SECRET_ACCESS_KEY", "target")
 
     assert [name for name, value in read_access().environ.items() if value == "bucket"] == ["AWS_REGION"]
+
+
+async def test_the_drivers_client_works_beside_a_running_loop():
+    with connect(respond({"QueueUrl": "url"})) as client:
+        assert client.create_queue("q", 30) == "url"
