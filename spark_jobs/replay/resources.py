@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from cqs.client import CallFailed
-from cqs.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX
+from cqs.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX, RETENTION_S_MAX, RETENTION_S_MIN
 from cqs.util.plural import counted
 from spark_jobs.replay.client import Client
 from spark_jobs.replay.plan import SEND_ACTIONS, STEP_ACTIONS, Plan, QueuePlan, list_names, scale_lease_s, scale_s
@@ -19,7 +19,6 @@ NO_TOPICS = "The target creates no topics for this run, so each copy of a publis
 _RATE = "cqs:tenant-rate"
 _KEPT = ("DeduplicationScope", "FifoThroughputLimit", "ReceiveMessageWaitTimeSeconds")
 _RETENTION, _SIZE = "MessageRetentionPeriod", "MaximumMessageSize"
-_RETENTION_S_MIN, _RETENTION_S_MAX = 60, 1_209_600
 ENVELOPE_BYTES = 4_096
 """Room for SNS's envelope with a replay's attributes."""
 
@@ -97,7 +96,7 @@ def _scale_limits(plan: Plan, queue: QueuePlan, speed: float) -> dict[str, str]:
         limits["DelaySeconds"] = min(DELAY_S_MAX, delay_s)
     if _RETENTION in recorded:
         retention_s = math.ceil(int(recorded[_RETENTION]) / (speed or 1))
-        limits[_RETENTION] = min(_RETENTION_S_MAX, max(_RETENTION_S_MIN, retention_s))
+        limits[_RETENTION] = min(RETENTION_S_MAX, max(RETENTION_S_MIN, retention_s))
     if _SIZE in recorded:
         is_subscribed = any(queue.definition.queue in topic.queues for topic in plan.topics.values())
         needed = queue.largest_bytes + 2 * ENVELOPE_BYTES if is_subscribed else 0
