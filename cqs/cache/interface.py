@@ -330,6 +330,10 @@ class QueueCache(Protocol):
         for any expired one, and in a pool for a delayed message. Voids the replay of the take that gave the ticket.
         Unless `may_shorten`, a message that is hidden for longer stays so."""
 
+    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
+        """Puts a message in flight under a lease that was given from the store. STALE unless its receive number is
+        still `number`, and for a delayed message or a FIFO shard. Later takes get higher numbers than the lease's."""
+
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """For each ticket: DONE when it is the current lease, which is then extended to at least `hold_ms` from now, so
         that it can't expire while a delete is on its way to the store. FIFO deletes call this first."""

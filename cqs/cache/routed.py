@@ -86,6 +86,10 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.hide(shard, ticket, until_ms, may_shorten)
 
+    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
+        server, shard, _ = self._route(shard)
+        return await server.cache.adopt(shard, leased, number)
+
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         server, shard, _ = self._route(shard)
         return await server.cache.fence(shard, tickets, hold_ms)

@@ -40,6 +40,7 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.handoff import Handoff
+from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
@@ -183,7 +184,17 @@ class Coherence:
             filler=self.filler,
             fallback_leases=self.fallback_leases,
         )
+        self.lease_copies = LeaseCopies(
+            clock=clock,
+            store=store,
+            cache=cache,
+            waiters=waiters,
+            entries=self.entries,
+            epochs=self.epochs,
+            fallback_leases=self.fallback_leases,
+        )
         self.fallback = Fallback(
+            copies=self.lease_copies,
             faults=self.faults,
             clock=clock,
             rng=rng,
@@ -197,6 +208,7 @@ class Coherence:
             is_hint_on=not is_strict,
         )
         self.repair = Repair(
+            copies=self.lease_copies,
             clock=clock,
             cache=cache,
             cluster=cluster,
@@ -295,6 +307,7 @@ class Coherence:
             releases=self.releases,
         )
         self.suspect = SuspectCache(
+            copies=self.lease_copies,
             clock=clock,
             store=store,
             cache=cache,

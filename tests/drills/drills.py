@@ -191,7 +191,7 @@ DRILLS = (
     Drill("both Redis servers stall 1.3 s in every 5, 2 nodes", Kind.REDIS_CASSANDRA, stall_faults.stalls(1.3),
           Load(messages=2_000, rate=100), nodes=2, servers=2),
     Drill("both Redis servers stall 6 s at a time, 2 nodes", Kind.REDIS_CASSANDRA,
-          stall_faults.stalls(6, is_store_serving=True), Load(messages=3_000, rate=100), nodes=2, servers=2),
+          stall_faults.stalls(6), Load(messages=3_000, rate=100), nodes=2, servers=2),
     Drill("clock of one of 2 nodes + 1 h", Kind.REDIS_CASSANDRA, node_faults.clock_off("+1h"), Load(rate=300),
           duplicates_share=0, nodes=2, needs=node_faults.FAKETIME),
     Drill("clock of one of 2 nodes - 1 h", Kind.REDIS_CASSANDRA, node_faults.clock_off("-1h"), Load(rate=300),

@@ -31,15 +31,14 @@ _KINDS = {
 }
 
 
-def stalls(stall_s: float, *, is_store_serving: bool = False) -> Nemesis:
-    """No queue may move or be refilled. `is_store_serving`: the stalls are so long that the store delivers messages,
-    which the cache misses; only FIFO queues must be spared a refill then."""
+def stalls(stall_s: float) -> Nemesis:
+    """No queue may move or be refilled."""
 
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         async with under_load(place, run) as witnesses:
             queues = [await _create(witnesses, server, kind) for server in place.servers for kind in _KINDS]
             loaded = [Witness(url, *await witnesses.locate(url)) for url in run.urls.values()]
-            kept = [one for one in (*queues, *loaded) if one.shard.is_fifo or not is_store_serving]
+            kept = [*queues, *loaded]
             listed, epochs = await witnesses.read_list(), await _read_all_epochs(place, kept)
             for number in range(scale.rounds + 1):
                 await asyncio.gather(*(_send(witnesses, one, f"before{number}") for one in queues))

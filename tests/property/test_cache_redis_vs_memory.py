@@ -16,7 +16,18 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.cache.interface import TOMBSTONE_MS, Entry, KeyClaim, QueueCache, Received, State, Taken, TakeRequest, Ticket
+from cqs.cache.interface import (
+    TOMBSTONE_MS,
+    Entry,
+    KeyClaim,
+    Outcome,
+    QueueCache,
+    Received,
+    State,
+    Taken,
+    TakeRequest,
+    Ticket,
+)
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.overflow import Overflow
 from cqs.cache.redis.cache import RedisCache
@@ -164,6 +175,23 @@ class TwinMachine(RuleBasedStateMachine):
         ticket = data.draw(st.sampled_from(self.handed[-8:]))
         until_ms = self.clock.now_ms() + for_ms
         self.twins.tell(lambda cache, tickets: cache.hide(self.shard, tickets[0], until_ms, may_shorten), ticket)
+
+    @precondition(lambda self: self.handed and self.addresses)
+    @rule(data=st.data(), for_ms=TIMES, is_given_back=st.booleans())
+    def adopt(self, data: st.DataObject, for_ms: int, is_given_back: bool) -> None:
+        address, now_ms = data.draw(st.sampled_from(self.addresses)), self.clock.now_ms()
+        ticket = Ticket(address, max(one.receive_number for one in self.handed) + 1_000)
+
+        async def adopt(cache, tickets):
+            (entry,) = await cache.lookup(self.shard, [address])
+            lease = Entry(address=address, sent_ms=0, visible_ms=now_ms + for_ms, first_receive_ms=now_ms)
+            lease.receive_count, lease.receive_number = 1, tickets[0].receive_number
+            assert await cache.adopt(self.shard, lease, 1) is not Outcome.DONE
+            outcome = await cache.adopt(self.shard, lease, entry.receive_number if entry else 0)
+            return outcome, is_given_back and await cache.give_back(self.shard, tickets)
+
+        if self.twins.tell(adopt, ticket)[0] is Outcome.DONE:
+            self.handed.append(ticket)
 
     @precondition(lambda self: self.handed)
     @rule(data=st.data(), hold_ms=TIMES)

@@ -135,6 +135,10 @@ class MemoryCache:
         held = self._shards.get(shard)
         return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms(), may_shorten)
 
+    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
+        held = self._shards.get(shard)
+        return Outcome.GONE if held is None else held.adopt(leased, number, self._clock.now_ms())
+
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         held = self._shards.get(shard)
         if held is None:

@@ -184,6 +184,18 @@ class Ledger:
         self.order.start(again, now_ms)
         self.hide(again, until_ms)
 
+    def adopt(self, entry: Entry, leased: Entry, now_ms: int) -> None:
+        """Puts a ready or in-flight message in flight under a lease that this shard did not issue."""
+        until_ms = max(now_ms, leased.visible_ms)
+        if entry.state is _READY:
+            self.lease_again(entry, until_ms, now_ms)
+            entry = self.entries[entry.address]
+        else:
+            self.hide(entry, until_ms)
+        entry.receive_number, entry.receive_count = leased.receive_number, leased.receive_count
+        entry.first_receive_ms = leased.first_receive_ms
+        self.number = max(self.number, leased.receive_number)
+
     def hide(self, entry: Entry, until_ms: int) -> None:
         """A delayed or in-flight message stays hidden until `until_ms`."""
         entry.visible_ms = until_ms

@@ -258,6 +258,15 @@ class MemoryShard:
             ledger.hide(entry, until_ms)
         return Outcome.DONE
 
+    def adopt(self, leased: Entry, number: int, now_ms: int) -> Outcome:
+        entry = self._ledger.entries.get(leased.address)
+        if entry is None:
+            return Outcome.GONE
+        if self.shard.is_fifo or entry.receive_number != number or entry.state is State.DELAYED:
+            return Outcome.STALE
+        self._ledger.adopt(entry, leased, now_ms)
+        return Outcome.DONE
+
     def fence(self, ticket: Ticket, hold_ms: int, now_ms: int) -> Outcome:
         ledger = self._ledger
         entry = ledger.living(ticket, now_ms)

@@ -69,7 +69,7 @@ _EPOCH_BITS = 53
 
 T = TypeVar("T")
 
-_BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE = map(load, ("begin_fill", "fill", "put", "take", "hide"))
+_BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
@@ -233,6 +233,11 @@ class RedisCache:
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten))
         return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, int(may_shorten), *words))]
+
+    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
+        replaced = codec.encode_tickets([Ticket(leased.address, number)])
+        words = (leased.receive_number, leased.visible_ms, leased.receive_count, leased.first_receive_ms)
+        return _OUTCOME[cast(bytes, await self._run(_ADOPT, shard, *replaced, *words))]
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         outcomes = await self._run(_FENCE, shard, hold_ms, *codec.encode_tickets(tickets))

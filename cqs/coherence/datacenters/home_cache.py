@@ -104,6 +104,11 @@ class HomeCache:
         await self._mark(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
 
+    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
+        if await self._is_here(shard):
+            return await self._cache.adopt(shard, leased, number)
+        raise CacheUnavailable("Another data centre serves this queue.")
+
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         if not await self._is_here(shard):
             _refuse_fifo(shard)

@@ -30,8 +30,8 @@ response. A message's content is read after its lease, because a delete removes 
     leases: none of m              in the other order, m would be delivered now
 
 While a shard is being filled, it arbitrates between the filler and the nodes that serve from the store: the first to
-enter a message owns it. Each node then reads whose lease is there. It releases messages that belong to another or are
-ready in the cache, and undoes its lease in the store, which would otherwise hide a message that nobody holds:
+enter a message owns it. Each node then reads whose lease is there. It gives way on messages that belong to another or
+are ready in the cache, and withdraws its lease, which would otherwise hide a message that nobody holds:
 
     this node                      filler                       a receiver
     ─────────                      ──────                       ──────────
@@ -64,6 +64,7 @@ from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import Hints
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.row_heads import HEAD_MAX, READ_AHEAD, RowHeads
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
@@ -95,6 +96,7 @@ class Fallback:
     epochs: Epochs
     marks: DirtyMarks
     leases: FallbackLeases
+    copies: LeaseCopies
     row_heads: RowHeads
     faults: FaultRecorder
     is_hint_on: bool
@@ -129,8 +131,9 @@ class Fallback:
                     await choosing
                 elif not await run_until(choosing, partial(self._is_cache_ready, shard), CACHE_POLL_S):
                     self.leases.discard(shard, [one.address for one in held])
+                    await self.copies.withdraw(queue, [], held)
                     return None
-                chosen, began_s = len(held), self.clock.monotonic_s()
+                chosen, began_s = held, self.clock.monotonic_s()
                 held = leased = await self._filter_free(queue, held)
                 if held:
                     await self.store.lease(queue, to_leases(held))
@@ -139,6 +142,7 @@ class Fallback:
                 if held and others:
                     await self._wait_for_rivals(began_s)
                 kept = await self._enter_in_cache(queue, await self._filter_won(queue, held), epoch)
+                await self.copies.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
             except BaseException:
                 self.leases.discard(shard, [one.address for one in held])
                 if visibility_ms:
@@ -147,7 +151,7 @@ class Fallback:
             finally:
                 if leased:
                     self.faults.note_uncached(queue, began_ms, leased[0].sent_ms, is_lost)
-            if len(kept) < chosen:
+            if len(kept) < len(chosen):
                 self.hints.record_collision(shard, others, self.clock.now_ms())
         return kept
 
@@ -290,9 +294,6 @@ class Fallback:
             entry.receive_number if entry is not None else ours.receive_number if ours.address in stored else None
             for ours, entry in zip(held, cached, strict=True)
         ]
-        ready = {entry.address for entry in cached if entry is not None and entry.state is not State.IN_FLIGHT}
-        if ready:
-            self.store.lease_soon(queue, [to_released_lease(ours) for ours in held if ours.address in ready])
         return self._keep_ours(queue, held, numbers)
 
     def _build_received(self, message: Stored, now_ms: int, visibility_ms: int) -> Received:
@@ -309,6 +310,11 @@ class Fallback:
             received_ms=now_ms,
             hidden_until_ms=now_ms + visibility_ms,
         )
+
+
+def _subtract(held: Held, others: Held) -> Held:
+    addresses = {one.address for one in others}
+    return [one for one in held if one.address not in addresses]
 
 
 def _check_lease(ticket: Ticket, lease: Lease | None, now_ms: int) -> Outcome:

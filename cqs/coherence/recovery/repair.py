@@ -3,7 +3,7 @@
     in the store      ──► put (if unknown there)          unreachable      ──► later
     not in the store  ──► remove (see `remove_gone`)      shard absent     ──► nothing: the next fill reads the store
     leased in the store but ready in the cache            filling          ──► when it is ready
-                      ──► drop and refill                 refused (full)   ──► later; on a FIFO queue drop and refill
+                      ──► adopt the lease                 refused (full)   ──► later; on a FIFO queue drop and refill
 
 A shard serves again only after its repair:
 
@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Container, Sequence
+from copy import copy
 from dataclasses import dataclass
 
 import structlog
@@ -28,10 +29,11 @@ from cqs.cache.interface import Entry, Outcome, QueueCache, Residency, State, Ti
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
-from cqs.coherence.entries import Entries, to_changed_lease
+from cqs.coherence.entries import Entries
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.windows import Windows
 from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
@@ -59,6 +61,7 @@ class Repair:
     epochs: Epochs
     windows: Windows
     dirty: DirtySet
+    copies: LeaseCopies
 
     async def run(self) -> None:
         """Repairs for ever."""
@@ -163,13 +166,12 @@ class Repair:
             await self.cache.remove(shard, due)
 
     async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
-        """Puts the messages with their stored leases, and extends those that were extended in the store. False: one was
-        delivered from the store while the cache had it ready or under an older lease, or the cache has ended its lease;
-        or a FIFO message is kept out by a tombstone. Only a refill corrects these.
+        """Puts the messages with their stored leases, and extends those that were extended in the store. False: the
+        cache refused a lease, or a FIFO message is kept out by a tombstone. Only a refill corrects these.
 
             append m … no response      repair: the store has no m, so it is removed      a late replica has m after all
         """
-        held = [to_changed_lease(entry, entry.visible_ms) for entry in entries if entry.state is State.IN_FLIGHT]
+        held = [copy(entry) for entry in entries if entry.state is State.IN_FLIGHT]
         if self.epochs.validate(observed) != observed.epoch:
             raise CacheUnavailable(
                 "The cache was not repaired, because what was read from the store may be out of date."
@@ -179,12 +181,22 @@ class Repair:
         self.waiters.wake(queue.uid, len(entries), queue.shard)
         if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, entries):
             return False
-        cached = await self.cache.lookup(shard, [lease.address for lease in held]) if held else []
-        for entry, lease in zip(cached, held, strict=True):
-            if entry and (entry.receive_number, entry.visible_ms) < (lease.receive_number, lease.hidden_until_ms):
-                ticket = Ticket(lease.address, lease.receive_number)
-                if await self.cache.hide(shard, ticket, lease.hidden_until_ms) is Outcome.STALE:
-                    return False
+        return not held or await self._copy_leases(queue, held)
+
+    async def _copy_leases(self, queue: Queue, held: Sequence[Entry]) -> bool:
+        """Gives the cache the stored leases and extensions that it has missed. False: it can't take one of them."""
+        shard, missed = shard_of(queue), []
+        for entry, stored in zip(await self.cache.lookup(shard, [one.address for one in held]), held, strict=True):
+            if entry is None or (entry.receive_number, entry.visible_ms) >= (stored.receive_number, stored.visible_ms):
+                continue
+            if entry.receive_number < stored.receive_number and not shard.is_fifo and entry.state is not State.DELAYED:
+                missed.append((entry.receive_number, stored))
+                continue
+            ticket = Ticket(stored.address, stored.receive_number)
+            if await self.cache.hide(shard, ticket, stored.visible_ms, may_shorten=False) is Outcome.STALE:
+                return False
+        if not await self.copies.adopt(queue, missed):
+            raise CacheUnavailable("The cache was not repaired, because a message was received meanwhile.")
         return True
 
     async def _is_any_kept_out(self, queue: Queue, entries: Sequence[Entry]) -> bool:

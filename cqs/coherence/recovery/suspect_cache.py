@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import QueueCache, Received, State
+from cqs.cache.interface import Entry, QueueCache, Received, State
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import to_entry, to_state
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
@@ -32,6 +33,7 @@ class SuspectCache:
     registry_sync: RegistrySync
     marks: DirtyMarks
     fallback_leases: FallbackLeases
+    copies: LeaseCopies
     updates: CacheUpdates
     releases: Releases
     lost_leases: LostLeases
@@ -60,12 +62,7 @@ class SuspectCache:
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
             left = [one for one in taken if one.address not in gone and one.address not in outrun]
             foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
-            for one in foreign:
-                lease = leases[one.address]
-                if to_state(queue, lease) is State.DELAYED:
-                    await self.cache.postpone(shard, one.ticket, lease.hidden_until_ms, False)
-                else:
-                    await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
+            await self._hide_foreign(queue, foreign, leases)
         except CqsError as error:
             if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
                 await self.releases.give_back(queue, taken)
@@ -76,6 +73,19 @@ class SuspectCache:
             return []
         await self.updates.remove_taken(queue, [one for one in taken if one.address in gone])
         return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
+
+    async def _hide_foreign(self, queue: Queue, foreign: Sequence[Received], leases: Mapping[int, Lease]) -> None:
+        """Keeps messages hidden for as long as another receiver's lease lasts."""
+        shard, adopted = shard_of(queue), []
+        for one in foreign:
+            lease = leases[one.address]
+            if to_state(queue, lease) is State.DELAYED:
+                await self.cache.postpone(shard, one.ticket, lease.hidden_until_ms, False)
+            elif shard.is_fifo:
+                await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
+            else:
+                adopted.append((one.receive_number, self._to_entry(queue, one, lease)))
+        await self.copies.adopt(queue, adopted)
 
     async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
         """The addresses that the store does not have, and the leases that it has."""
@@ -104,10 +114,13 @@ class SuspectCache:
         known = [(one, stored[one.address]) for one in taken if one.address in stored]
         outrun = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
         if outrun:
-            found = [Stored(one.address, one.sent_ms, 0, one.group, one.sequence, lease) for one, lease in outrun]
-            await self.cache.put(shard_of(queue), [to_entry(queue, one, self.clock.now_ms()) for one in found])
+            await self.cache.put(shard_of(queue), [self._to_entry(queue, one, lease) for one, lease in outrun])
             await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in outrun])
         return {one.address for one, _ in outrun}
+
+    def _to_entry(self, queue: Queue, taken: Received, lease: Lease) -> Entry:
+        stored = Stored(taken.address, taken.sent_ms, 0, taken.group, taken.sequence, lease)
+        return to_entry(queue, stored, self.clock.now_ms())
 
 
 def _is_foreign(received: Received, lease: Lease | None) -> bool:

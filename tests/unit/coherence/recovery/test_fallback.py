@@ -473,7 +473,7 @@ async def test_a_suspect_cache_that_can_not_be_checked_leaves_the_lease_from_the
     await town.lose_cache(queue)
     (held,) = await a.receive(queue)
     town.cache.mend()
-    town.cache.fail("hide", CacheUnavailable("gone again"))
+    town.cache.fail("adopt", CacheUnavailable("gone again"))
 
     assert await b.bodies(queue) == []
 
