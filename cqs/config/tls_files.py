@@ -54,7 +54,7 @@ def load_chain(context: ssl.SSLContext, cert: Path, key: Path, prefix: str) -> N
     try:
         context.load_cert_chain(cert, key, password=_no_password)
     except ssl.SSLError as error:
-        reason = error.reason.lower().replace("_", " ") if error.reason else "not PEM, or encrypted"
+        reason = error.reason.lower().replace("_", " ") if getattr(error, "reason", None) else "not PEM, or encrypted"
         raise ConfigError(
             f"{prefix}_cert: {cert} and {key} are not a certificate and its unencrypted PEM key ({reason})"
         ) from error

@@ -29,6 +29,7 @@ MEMORY_PART = 0.9
 """Above this share of its memory limit, a server is nearly full."""
 ACL_RULES = "~* &* +@all -@admin"
 """Rules that suffice for CQS's user: keys, channels and commands."""
+_SET_TLS = "set redis_tls_cert and redis_tls_key if it wants a client certificate, and redis_ca to its authority"
 _ALLOW = f"ACL SETUSER <user> {ACL_RULES}"
 
 
@@ -105,14 +106,17 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
     if isinstance(failure, Unfit):
         return error(part, failure.reason, failure.to_do)
     reason = in_words(failure, address)
+    if reason.startswith(NO_MASTER) and "SSL" in reason:
+        return error(part, reason, _SET_TLS)
     for words, to_do in _TO_DO:
         if reason.startswith(words):
             return error(part, reason, to_do)
     if isinstance(failure, ConnectionLost):
         reason = f"can't be reached: {reason}"
     if address.tls and re.search("(?i)ssl|certificate|closed|reset|broken pipe", reason):
-        to_do = "set redis_tls_cert and redis_tls_key if it wants a client certificate, and redis_ca to its authority"
-        return error(part, f"it {reason}", to_do)
+        return error(part, f"it {reason}", _SET_TLS)
+    if "reset by peer" in reason:
+        return error(part, f"it {reason}", "write rediss:// if it uses TLS; otherwise check its log and the network")
     if reason.startswith("can't be reached"):
         return error(
             part, f"it {reason}", "start it, or correct its address; check the network between it and this machine"

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import random
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import redis
 
+from cqs.clock import SystemClock
+from cqs.config.settings import Backends, Config
+from cqs.errors import CannotStart
+from cqs.runtime.backends import CacheServers
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.integration.doctor_case import doctor
@@ -26,9 +33,9 @@ pytestmark = [pytest.mark.slow, needs("redis-server")]
 def in_cluster_mode(_: Path) -> Iterator[str]:
     """With all slots, so that it takes any command of one key. Its bus takes port + 10,000."""
     (port,) = free_ports(["127.0.0.1"], 1, offset=10_000)
-    with RedisProcess("--cluster-enabled", "yes", port=port) as process, redis.Redis("127.0.0.1", port) as admin:
+    with RedisProcess("--cluster-enabled", "yes", port=port), redis.Redis("127.0.0.1", port) as admin:
         admin.execute_command("CLUSTER", "ADDSLOTS", *range(16_384))
-        yield process.url
+        yield f"redis://127.0.0.1:{port}/1"
 
 
 @contextmanager
@@ -76,6 +83,15 @@ def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str
     assert f'cqs_trouble{{reason="{trouble}"}} 1.0' in metrics
 
 
+async def connect_as_a_cluster(*urls):
+    config = Config(backends=Backends(cassandra=("127.0.0.1",), redis=urls))
+    servers = CacheServers(config, SystemClock(), random.Random())
+    try:
+        await servers.start(AsyncMock(secret=AsyncMock(return_value=b"secret")))
+    finally:
+        await servers.close()
+
+
 @contextmanager
 def evicting(_):
     with RedisProcess("--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru") as process:
@@ -85,12 +101,13 @@ def evicting(_):
 @pytest.mark.parametrize(
     ("start", "words"), [(in_cluster_mode, "cluster mode disabled"), (evicting, "parameter group")]
 )
-def test_a_node_starts_only_if_one_server_can_ever_serve(tmp_path, start, words):
+def test_a_node_starts_only_if_its_queues_can_ever_be_served(tmp_path, start, words):
     with start(tmp_path) as url, RedisProcess() as other:
-        flags = "--data-dir", str(tmp_path / "data"), "--redis", url
+        flags = "--data-dir", str(tmp_path / "data"), "--redis", other.url, "--redis", url
         code, told = refused("--port", "0", *flags)
-        with serving(*flags, "--redis", other.url) as server:
-            assert json.loads(server.get("/ready")[1])["status"] == "degraded"
+        asyncio.run(connect_as_a_cluster(url, other.url))
+        with pytest.raises(CannotStart, match=words):
+            asyncio.run(connect_as_a_cluster(url))
 
     assert code == 1 and words in told and "CONFIG SET" not in told
 
@@ -107,6 +124,10 @@ def test_stock_tls_and_snapshots_are_served_with_a_client_certificate(tmp_path):
     flags = f"--data-dir {tmp_path}/data --redis rediss://127.0.0.1:{port} --redis-ca {ca}".split()
     with RedisProcess(*options.split(), "--save", "3600 1"):
         assert "redis_tls_cert" in str(doctor(*flags))
+        assert "write rediss://" in str(doctor(*flags[:3], f"redis://127.0.0.1:{port}"))
+        locked = tmp_path / "locked.key"
+        subprocess.run(["openssl", "pkey", "-in", key, "-aes128", "-passout", "pass:abcd", "-out", locked], check=True)
+        assert "unencrypted" in refused(*flags, "--redis-tls-cert", str(cert), "--redis-tls-key", str(locked))[1]
         flags += "--redis-tls-cert", str(cert), "--redis-tls-key", str(key)
         assert doctor(*flags).about("redis") == [("warning", 'it saves to disk (save "3600 1")')]
         with serving(*flags) as server:

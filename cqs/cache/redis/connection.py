@@ -270,11 +270,18 @@ class Connection:
         if where.password:
             await self._log_in()
         if where.database:
-            await self._send(b"SELECT", where.database)
+            await self._select(where.database)
         if self._on_ready is not None:
             await self._on_ready(self._send)
         self._is_ready = True
         self._gained.set()
+
+    async def _select(self, database: int) -> None:
+        try:
+            await self._send(b"SELECT", database)
+        except CacheUnavailable as error:
+            if "in cluster mode" not in str(error):  # `health.check_fit` refuses such a server, and says what to do.
+                raise
 
     async def _log_in(self) -> None:
         """Raises CacheUnavailable, never in the server's own words: they may repeat the password."""

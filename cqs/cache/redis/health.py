@@ -28,7 +28,7 @@ VERSION_MIN = (6, 2)
 RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
 PROBE_S_MAX = 5.0
-_CLUSTERED, _EVICTS = "it runs in cluster mode", "so it may evict messages"
+_CLUSTERED, _EVICTS = "it runs in cluster mode", "so it may evict messages and is not used"
 NO_EVICTION = (
     "set maxmemory-policy to noeviction: in redis.conf, ElastiCache's parameter group, Memorystore's Redis "
     "configuration, Azure's advanced settings or Redis Cloud's data eviction policy"
