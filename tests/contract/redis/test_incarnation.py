@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from cqs.cache.interface import Residency
-from tests.contract.redis.address import fill, node, point, reconnect, residency, server_of
+from cqs.cache.interface import Entry, Residency
+from tests.contract.redis.address import SHARD, fill, node, point, reconnect, residency, server_of
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -141,3 +141,22 @@ async def test_the_step_of_a_restore_makes_new_nodes_fill_anew(processes, addres
 
     async with node(address, 1) as cache:
         assert await residency(cache) is Residency.ABSENT
+
+
+@pytest.mark.parametrize("call", ["remove", "put"])
+async def test_a_shard_that_misses_a_call_of_the_last_incarnation_is_filled_anew(
+    processes: list[RedisProcess], address: Path, call: str
+) -> None:
+    """The origin changes under open connections, as when the first replica attaches, and one node sees that first."""
+    async with node(address) as early, node(address, 1) as late:
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.set("cqs:origin", "another")
+        await reconnect(early)
+        await fill(early)
+        await early.put(SHARD, [Entry(address=1, sent_ms=1)])
+
+        await (late.remove(SHARD, [1]) if call == "remove" else late.put(SHARD, [Entry(address=2, sent_ms=1)]))
+
+        assert await residency(early) is Residency.ABSENT
+        await fill(early)
+        assert await early.lookup(SHARD, [1]) == [None]

@@ -18,6 +18,8 @@ local function call_many(command, key, words)
 end
 
 -- The shard, or nil when it is absent or left over from another life of this server. `core`: if it was read already.
+-- The other life may be the newer one, which the caller has not noticed yet. The shard would then miss this call, so it
+-- is made absent for all nodes. Life 0 is that of probes (probe.py).
 local function open(core)
   core = core or call('HGET', STATE, 'core')
   if not core then
@@ -26,6 +28,9 @@ local function open(core)
   local run, residency, kind, expires, delayed, retention, vesting, is_late, is_fair, heard, check =
     string.match(core, '^(%x+) (%l) (%l) (%d+) (%d+) (%d+) (%d+) (%d) (%d) (%S+) ?(%d*)$')
   if run ~= RUN then
+    if run and run ~= '0' then
+      call('UNLINK', STATE)
+    end
     return nil
   end
   local at = tonumber(vesting)
