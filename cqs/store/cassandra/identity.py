@@ -119,15 +119,20 @@ class CassandraIdentities:
             stored = await self._read_user(user.name)
             if await self._find("account", user.account) is None or not may_replace(user, stored.user):
                 return None
-            return await self._plan_save(stored, user)
+            return self._plan_save(stored, user, await self._may_write_edits())
 
         return await self._change(plan, lambda: self._is("user", user.name, user))
 
-    async def _plan_save(self, stored: StoredUser, user: User) -> list[Write]:
-        """While an older node runs, the user is written as that one does, so that all nodes read the same user."""
+    async def _may_write_edits(self) -> bool:
+        """While an older node runs, users are written as that one does, so that all nodes read the same users."""
         try:
             await self._require(USER_EDITS)
         except UnsupportedOperation:
+            return False
+        return True
+
+    def _plan_save(self, stored: StoredUser, user: User, has_edits: bool) -> list[Write]:
+        if not has_edits:
             return [Write(cql.SAVE_IDENTITY, (REALM, *locate(user), _encode(user).decode()))]
         return user_edits.plan_save(REALM, self._session.datacenter, stored, user)
 
@@ -138,14 +143,16 @@ class CassandraIdentities:
         async def plan() -> Sequence[Write] | None:
             if await self.identities_version() != version:
                 return None
-            users = await self._read_users() if any(isinstance(one, User) for one in records) else {}
+            has_users = any(isinstance(one, User) for one in records)
+            users = await self._read_users() if has_users else {}
+            has_edits = has_users and await self._may_write_edits()
             writes: list[Write] = []
             for one in records:
                 if isinstance(one, User):
                     known = users.get(one.name, StoredUser(None, ()))
                     if not may_replace(one, known.user):
                         return None  # Another data centre's change has arrived, under the same version.
-                    writes += await self._plan_save(known, one)
+                    writes += self._plan_save(known, one, has_edits)
                 else:
                     writes.append(Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())))
                 if isinstance(one, SealingKeys):

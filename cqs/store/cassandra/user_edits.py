@@ -67,11 +67,14 @@ class StoredUser(NamedTuple):
 
 def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
     """The user with the edits that its row has missed. If there are any, it gets a version and a session generation
-    that neither side had, which refuses changes in progress and ends all sessions."""
+    that neither side had, which refuses changes in progress and ends all sessions.
+
+    Of two users with one name, the later creation wins. It gets the keys of both, so it is disabled if either is."""
     user = User(**{field: getattr(row, field) for field in User.__struct_fields__})
     missed = [one for one in edits if row.seen is not None and one.id not in row.seen]
     user = next((one.value for one in missed if isinstance(one.value, User)), user)
-    missed = [one for one in missed if one.user_id == user.user_id]
+    vetoes = [one for one in missed if one.user_id != user.user_id and one.part == "is_enabled" and not one.value]
+    missed = [one for one in missed if one.user_id == user.user_id] + vetoes
     if not missed:
         return user
     fields = asdict(user)
@@ -80,6 +83,8 @@ def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
             fields[one.part] = one.value
         elif one.part == _PASSWORD:
             fields["password_hash"] = next((each.value for each in edits if each.part == f"{_HASH} {one.id}"), "")
+    if row.user_id != user.user_id and not row.is_enabled:
+        fields["is_enabled"] = False
     user, step = msgspec.convert(fields, User), sum(one.id for one in missed)
     if user.policy:  # A restriction wins over what would get around it.
         user = replace(user, password_hash="", role=Role.READ_ONLY if user.role is Role.ADMINISTRATOR else user.role)

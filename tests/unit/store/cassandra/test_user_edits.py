@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -210,3 +211,29 @@ class TestPartedUsers:
         await change(one.accounts)
 
         assert former not in str([await one.store._read_all(kind) for kind in ("user", "user edit")])
+
+    @pytest.mark.parametrize("is_visited", [False, True])
+    @pytest.mark.parametrize("disabling", [0, 1])
+    async def test_a_user_that_both_sides_created_stays_disabled(self, sides, disabling, is_visited):
+        """Both create it when a new users file reaches them while they are parted."""
+        one, two = sides
+        await one.accounts.drop_user("bob")
+        await two.meet()
+        for side in sides:
+            await side.accounts.add_user("bob", DEFAULT_ACCOUNT, Role.OPERATOR, NEW)
+        await sides[disabling].accounts.set_user_enabled("bob", False)
+        if is_visited:
+            await sides[1 - disabling].accounts.end_sessions("bob")
+
+        assert not (await one.meet()).is_enabled
+        await one.accounts.set_user_enabled("bob", True)
+        assert (await two.meet()).is_enabled
+
+
+async def test_the_nodes_are_read_once_for_all_users_of_a_file():
+    side, require = Side(Table(), "dc1", []), AsyncMock()
+    users = [side.accounts.build_user(name, DEFAULT_ACCOUNT, Role.OPERATOR, "") for name in "abc"]
+
+    assert await CassandraIdentities(side, require).save_all(0, users)
+
+    require.assert_awaited_once()
