@@ -85,6 +85,8 @@ def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
             fields["password_hash"] = next((each.value for each in edits if each.part == f"{_HASH} {one.id}"), "")
     if row.user_id != user.user_id and not row.is_enabled:
         fields["is_enabled"] = False
+    if any(one.part == "account" for one in edits) and any(one.part in ("account", _PASSWORD) for one in missed):
+        fields["password_hash"] = ""  # The account that the user has left may have set it.
     user, step = msgspec.convert(fields, User), sum(one.id for one in missed)
     if user.policy:  # A restriction wins over what would get around it.
         user = replace(user, password_hash="", role=Role.READ_ONLY if user.role is Role.ADMINISTRATOR else user.role)

@@ -229,6 +229,18 @@ class TestPartedUsers:
         await one.accounts.set_user_enabled("bob", True)
         assert (await two.meet()).is_enabled
 
+    @pytest.mark.parametrize("is_moved_first", [False, True])
+    async def test_a_former_accounts_password_does_not_follow_a_user_that_moved(self, sides, is_moved_first):
+        one, two = sides
+        bob = await one.meet()
+        await one.accounts.add_account("222222222222")
+        steps = [(one, {"account": "222222222222"}), (two, {"password_hash": NEW, "sessions": bob.sessions + 1})]
+        for side, fields in steps if is_moved_first else steps[::-1]:
+            assert await side.store.save_user(msgspec.structs.replace(bob, version=bob.version + 1, **fields))
+
+        merged = await one.meet()
+        assert (merged.account, merged.password_hash) == ("222222222222", "")
+
 
 async def test_the_nodes_are_read_once_for_all_users_of_a_file():
     side, require = Side(Table(), "dc1", []), AsyncMock()
