@@ -12,6 +12,7 @@ from tests.drills import (
     node_faults,
     pair_faults,
     redis_faults,
+    sentinel_faults,
     stall_faults,
     store_faults,
 )
@@ -42,6 +43,7 @@ class Drill:
     """How many messages one FIFO send may create if the outcome of an attempt is unknown: 2 if a data centre dies
     before it has replicated the attempt and its deduplication id to the other one (docs/design/guarantees.md)."""
     is_small_disk: bool = False
+    has_sentinel: bool = False
     is_linked: bool = True
     is_balanced: bool = False
     """Each call goes to the next node, as behind a load balancer. Otherwise a client stays with a node until a call
@@ -192,6 +194,8 @@ DRILLS = (
           Load(messages=2_000, rate=100), nodes=2, servers=2),
     Drill("both Redis servers stall 6 s at a time, 2 nodes", Kind.REDIS_CASSANDRA,
           stall_faults.stalls(6), Load(messages=3_000, rate=100), nodes=2, servers=2),
+    Drill("Sentinel fails over and back, then the primary is killed, 2 nodes", Kind.REDIS_CASSANDRA,
+          sentinel_faults.failed_over, Load(messages=8_000, rate=100), nodes=2, has_sentinel=True),
     Drill("clock of one of 2 nodes + 1 h", Kind.REDIS_CASSANDRA, node_faults.clock_off("+1h"), Load(rate=300),
           duplicates_share=0, nodes=2, needs=node_faults.FAKETIME),
     Drill("clock of one of 2 nodes - 1 h", Kind.REDIS_CASSANDRA, node_faults.clock_off("-1h"), Load(rate=300),

@@ -82,7 +82,7 @@ class Place:
         self.kind = kind
         self.folder = Path(tempfile.mkdtemp(prefix="cqs-drill-"))
         self.ring = ring if kind in RING_OF else None
-        self.redis = None if kind in (Kind.EMBEDDED, Kind.PAIR) else RedisProcess()
+        self.redis = None if kind in (Kind.EMBEDDED, Kind.PAIR) or not servers else RedisProcess()
         self._servers = servers
         self._own_flags = flags
         self.redis_links: list[Link] = []

@@ -30,6 +30,7 @@ from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
 from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
+from tests.drills.sentinel import SentinelPlace
 from tests.drills.verdict import Cause, Verdict, judge, recovery_s
 
 SWEEP_S = 180.0
@@ -153,6 +154,8 @@ def _place_of(drill: Drill, rng: random.Random, ring: Ring | None) -> Place:
         return TwoDatacenters(rng, ring, drill.flags)
     if drill.kind is Kind.PAIR:
         return PairPlace(rng, drill.flags)
+    if drill.has_sentinel:
+        return SentinelPlace(rng, ring, drill.nodes, drill.flags)
     return Place(
         drill.kind,
         rng,

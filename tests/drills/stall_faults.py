@@ -24,7 +24,7 @@ from tests.redis_server import RedisProcess
 
 CALM_S = 3.7
 SERVED = "ms until all queues delivered after a stall"
-_KINDS = {
+KINDS = {
     "standard": {},
     "ordered.fifo": {"Attributes": {"FifoQueue": "true", "ContentBasedDeduplication": "true"}},
     "pool": {"tags": {"cqs:pool": "true", "cqs:zone-concurrency": "1"}},
@@ -36,7 +36,7 @@ def stalls(stall_s: float) -> Nemesis:
 
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         async with under_load(place, run) as witnesses:
-            queues = [await _create(witnesses, server, kind) for server in place.servers for kind in _KINDS]
+            queues = [await create_on(witnesses, server, kind) for server in place.servers for kind in KINDS]
             loaded = [Witness(url, *await witnesses.locate(url)) for url in run.urls.values()]
             kept = [*queues, *loaded]
             listed, epochs = await witnesses.read_list(), await _read_all_epochs(place, kept)
@@ -70,11 +70,11 @@ def _begin_stall(servers: Iterable[RedisProcess], stall_s: float) -> asyncio.Fut
     return asyncio.get_running_loop().run_in_executor(None, end)
 
 
-async def _create(witnesses: Witnesses, server: str, kind: str) -> Witness:
+async def create_on(witnesses: Witnesses, server: str, kind: str) -> Witness:
     """Creates queues of this kind until one is on this server."""
     numbers = count()
     while True:
-        url = (await witnesses.call("CreateQueue", QueueName=f"{next(numbers)}-{kind}", **_KINDS[kind]))["QueueUrl"]
+        url = (await witnesses.call("CreateQueue", QueueName=f"{next(numbers)}-{kind}", **KINDS[kind]))["QueueUrl"]
         queue = Witness(url, *await witnesses.locate(url))
         if queue.server == server:
             return queue

@@ -111,13 +111,22 @@ class Witnesses:
             if witness.shard.is_fifo:
                 await self._receive(witness, "behind")
 
-    async def _prepare(self, witness: Witness) -> None:
-        await self._send(witness, "held", "held")
-        witness.held = await self._receive(witness, "held")
+    async def consume(self, witness: Witness, body: str) -> None:
+        """Receives and deletes that message. The queue must deliver no other."""
+        if handle := await self._receive(witness, body, hidden_s=self._run.load.hidden_s):
+            await self.call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=handle)
+
+    async def hold(self, witness: Witness, body: str) -> None:
+        """Receives that message, and hides it for the whole drill."""
+        witness.held = await self._receive(witness, body)
         # A standard receive does not wait until its lease is stored; this call does.
         await self.call(
             "ChangeMessageVisibility", QueueUrl=witness.url, ReceiptHandle=witness.held, VisibilityTimeout=HIDDEN_S
         )
+
+    async def _prepare(self, witness: Witness) -> None:
+        await self._send(witness, "held", "held")
+        await self.hold(witness, "held")
         if witness.shard.is_fifo:
             await self._send(witness, "behind", "held")
         await self._send_probe(witness)
@@ -130,8 +139,7 @@ class Witnesses:
     async def _probe(self, witness: Witness) -> None:
         if not witness.probe:
             await self._send_probe(witness)
-        if handle := await self._receive(witness, witness.probe, hidden_s=self._run.load.hidden_s):
-            await self.call("DeleteMessage", QueueUrl=witness.url, ReceiptHandle=handle)
+        await self.consume(witness, witness.probe)
         witness.probe = ""
 
     async def _send(self, witness: Witness, body: str, group: str) -> None:
