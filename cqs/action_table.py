@@ -116,6 +116,8 @@ ListTenants         own                          queue        read_only     no  
 ListZones           own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
 SetTenant           own                          queue        operator      no    size   logged  no     always   none  none  SetQueueAttributes
 PurgeZone           own                          queue        operator      no    size   logged  no     never    none  none  PurgeQueue
+PauseQueue          own+SetQueueAttributes       queue        operator      no    urgent logged  no     always   none  none  SetQueueAttributes
+ResumeQueue         own+SetQueueAttributes       queue        operator      no    urgent logged  no     always   none  none  SetQueueAttributes
 DescribeShards      own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
 PeekKeptCopies      own                          subscription read_only     no    page   read    no     always   none  none  Subscribe
 RedriveSubscription own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Publish

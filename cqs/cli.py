@@ -37,6 +37,8 @@ SECTIONS = {
         "receive": ("messages.receive", "Receive messages."),
         "peek": ("messages.peek", "Show messages without receiving them."),
         "delete": ("queues.delete", "Delete received messages, or a queue."),
+        "pause": ("queues.pause", "Stop the deliveries of a queue."),
+        "resume": ("queues.resume", "Let a paused queue deliver again."),
         "purge": ("queues.purge", "Delete all messages of a queue."),
         "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
         "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),

@@ -78,6 +78,8 @@ USER_EDITS = Feature(
      "UserRow.is_enabled", "UserRow.created_ms", "UserRow.version", "UserRow.sessions", "UserRow.ended"),
 )  # fmt: skip
 
+PAUSES = Feature("pauses", "Pauses need", 1, False, ("Queue.paused_until_ms",))
+
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
 NAMES_OF_FIRST_PAIRS = NAMES[:8]

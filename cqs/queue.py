@@ -25,6 +25,8 @@ from cqs.pool import Pool
 
 GENERATION_BITS = 15
 EXPIRED_TAG, DEAD_LETTER = "cqs:expired", "dead-letter"
+UNTIL_RESUMED = 1 << 52
+"""The end of a pause that has none."""
 SHARED_MAX = 256
 """How many recent settings, and sets of tags, are kept to be shared."""
 
@@ -108,6 +110,8 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """None: it has one shard, and never had more."""
     is_single_delivery: bool = False
     """A receive deletes the messages that it returns."""
+    paused_until_ms: int = 0
+    """Receives get nothing before this time."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 
@@ -151,6 +155,15 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def list_shards(self) -> list[Queue]:
         """All its shards in order, also the retired ones."""
         return [self.with_shard(number) for number in range(self.shard_count)]
+
+    def is_paused(self, now_ms: int) -> bool:
+        """Whether an operator has stopped its deliveries."""
+        return now_ms < self.paused_until_ms
+
+    @property
+    def resumes_ms(self) -> int | None:
+        """When its pause ends by itself; None if it has no timed pause."""
+        return self.paused_until_ms if 0 < self.paused_until_ms < UNTIL_RESUMED else None
 
     @property
     def is_plain(self) -> bool:

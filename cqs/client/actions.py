@@ -24,6 +24,7 @@ from cqs.shapes import (
     identities,
     kept,
     move_tasks,
+    pause,
     permissions,
     pools,
     queues,
@@ -302,6 +303,8 @@ class Actions(BatchCaller):
     list_tenants = _derive(pools.ListTenantsRequest, pools.ListTenantsResult)
     describe_shards = _derive(shards.DescribeShardsRequest, shards.DescribeShardsResult)
     list_zones = _derive(pools.ListZonesRequest, pools.ListZonesResult)
+    pause_queue = _derive(pause.PauseQueueRequest, pause.PauseQueueResult)
+    resume_queue = _derive(pause.ResumeQueueRequest, pause.ResumeQueueResult)
     set_tenant = _derive(pools.SetTenantRequest, pools.SetTenantResult)
     purge_zone = _derive(pools.PurgeZoneRequest, pools.PurgeZoneResult)
     peek_kept_copies = _derive(kept.PeekKeptCopiesRequest, kept.PeekKeptCopiesResult)

@@ -170,6 +170,8 @@ class Client:
     list_tenants = _block(Actions.list_tenants)
     describe_shards = _block(Actions.describe_shards)
     list_zones = _block(Actions.list_zones)
+    pause_queue = _block(Actions.pause_queue)
+    resume_queue = _block(Actions.resume_queue)
     set_tenant = _block(Actions.set_tenant)
     purge_zone = _block(Actions.purge_zone)
     peek_kept_copies = _block(Actions.peek_kept_copies)

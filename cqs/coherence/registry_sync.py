@@ -261,7 +261,7 @@ class RegistrySync:
             return
         if known.generation != self.registry.get_newest(known).generation:
             await self.drop_cached(known)
-        if known.version < found.version:
+        if known.version < found.version or (known.version == found.version and known != found):
             await self._redelay(known, found)
             self.waiters.wake_all(found.uid)
 

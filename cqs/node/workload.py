@@ -8,6 +8,7 @@ from cachetools import TTLCache
 from cqs.events import DEFINITION_REPEAT_MS, MESSAGE_ACTIONS, CallCounts, Definition
 from cqs.journal.journal import Journal
 from cqs.metrics.declarations import REQUEST_SECONDS
+from cqs.options.table import PAUSED
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_attributes import to_attributes
@@ -47,8 +48,9 @@ class WorkloadRecorder:
 
 
 def _define(queue: Queue) -> Definition:
-    """Without the policy, the key and the user's own tags, which may be confidential."""
+    """Describes a queue for a replay. It leaves out a pause, which the replay would never end, and what may be
+    confidential: the policy, the key and the user's own tags."""
     settings = msgspec.structs.replace(queue.settings, policy="", kms_key_id="")
-    tags = {name: value for name, value in queue.tags.items() if name.startswith("cqs:")}
+    tags = {name: value for name, value in queue.tags.items() if name.startswith("cqs:") and name != PAUSED.name}
     tenants = queue.pool.tenants if queue.pool else {}
     return Definition(f"{queue.account}/{queue.name}", to_attributes(settings), tags, tenants)

@@ -14,6 +14,7 @@ from cqs import limits
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue
 from cqs.layout import SHARDS_MAX
 from cqs.options.kinds import JSON, SECONDS, SWITCH, Kind, choice, duration, number, quota, threshold, words
+from cqs.options.pause_end import read_pause_end, write_pause_end
 from cqs.options.redrive import parse_redrive, parse_redrive_allow, write_redrive, write_redrive_allow
 from cqs.queue import DEAD_LETTER, EXPIRED_TAG, DedupScope, ThroughputLimit
 
@@ -122,6 +123,8 @@ ATTRIBUTES = {one.name: one for one in (
                    "A limit per message group needs deduplication per message group.", "Throughput limit per"),
 )}
 _TAGS = (
+    PAUSED := Tag("cqs:paused", "", Kind("true, false, or an end such as 2030-01-31T08:00:00Z", read_pause_end,
+                  write_pause_end), Fits.ALL, "[Stops deliveries](../guides/operations.md#pause-a-queue)."),
     POOL := Tag("cqs:pool", "", words("true", "false"), Fits.STANDARD,
                 "Makes the queue a [pool](../guides/pools.md)."),
     Tag("cqs:dequeue-max", "dequeue_max", quota(1, 10, "messages"), Fits.POOLS, "What a zone delivers in one turn."),

@@ -3,7 +3,7 @@
     choose a shard ──► take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles
 
 A pop deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to a dead-letter
-queue.
+queue. A poll of a paused queue takes nothing.
 """
 
 from __future__ import annotations
@@ -117,9 +117,15 @@ def poll(
         engine.coherence.pop_path.check_possible()
         take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
         poll_shard = partial(_pop_shard, is_wanted)
+    if queue.paused_until_ms and queue.is_paused(engine.clock.now_ms()):
+        return _report_paused()
     if is_one_shard:
         return poll_shard(engine, queue, request, take)
     return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait, woken_for)
+
+
+async def _report_paused() -> Polled:
+    return Polled([])
 
 
 async def _poll_any_shard(

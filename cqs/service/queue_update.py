@@ -23,7 +23,7 @@ from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.features import list_used
 from cqs.queue import Queue
-from cqs.service import delivery_update
+from cqs.service import delivery_update, pause_update
 from cqs.service.datacenters.change_log import write_logged
 from cqs.service.descriptions import describe_queue
 from cqs.service.engine import Engine
@@ -70,6 +70,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             await engine.coherence.registry_sync.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
             await delivery_update.apply(engine, current, saved)
+            await pause_update.apply(engine, current, saved)
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
@@ -78,7 +79,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with all that follows from its tags. `before` is None for a new queue. Raises InvalidParameterValue,
     UnsupportedOperation, StoreUnavailable."""
-    after = delivery_update.derive(engine, before, after)
+    after = delivery_update.derive(engine, before, await pause_update.derive(engine, before, after))
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
         if before is None or feature not in list_used(before):

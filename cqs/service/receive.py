@@ -124,7 +124,7 @@ async def receive_for_all(
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
         return []
     engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    if queue.layout is not None and not polled.is_from_store:
+    if queue.layout is not None and not polled.is_from_store and not _may_have_paused(engine, queue, asked_ms):
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     if (turns := polled.turns) is not None:
@@ -164,6 +164,11 @@ def get_current(engine: Engine, queue: Queue) -> Queue:
     return current
 
 
+def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
+    """Whether a pause may have held up a receive, whose wait then says nothing about the shard's load."""
+    return queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
+
+
 def _is_known_empty(engine: Engine, queue: Queue) -> bool:
     return engine.coherence.router.is_known_empty(queue) and engine.coherence.read_path.gets_wakeups(queue)
 
@@ -193,6 +198,7 @@ async def _wait(
             if owes_wakeup and not is_still_wanted():
                 return []
             current = get_current(engine, queue)
+            paused_ms = current.paused_until_ms and current.paused_until_ms - clock.now_ms()
             if is_empty:
                 polled, is_empty = Polled([]), False
             else:
@@ -203,6 +209,8 @@ async def _wait(
                 return polled.deliveries
             must_poll = polled.is_from_store or polled.is_over_limit
             sleep_s = min(left_s, POLL_S * engine.waiters.count(queue.uid)) if must_poll else left_s
+            if paused_ms > 0:  # Nothing announces the end of a timed pause.
+                sleep_s = min(sleep_s, paused_ms / 1_000)
             owes_wakeup = True
             if permit is not None:
                 permit.resize(0)

@@ -74,7 +74,7 @@ class Autoscaler:
     async def _adjust(self, queue: Queue, layout: Layout, history: deque[Sample], reports: Reports) -> None:
         engine, periods = self.engine, self.engine.tuning.scaling
         sla, sample = shard_rules.read_sla(queue), reports.sample(queue, round(engine.clock.monotonic_s() * 1_000))
-        if reports.is_outdated(queue):
+        if reports.is_outdated(queue) or queue.is_paused(engine.clock.now_ms()):  # A pause makes all consumers wait.
             history.clear()
             return
         if not (

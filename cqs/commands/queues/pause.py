@@ -1,0 +1,24 @@
+"""`cqs pause`: stops the deliveries of a queue."""
+
+from __future__ import annotations
+
+import click
+
+from cqs.commands.parameters import Seconds
+from cqs.commands.server_command import Session, server_command
+from cqs.options.pause_end import write_pause_end
+from cqs.util.plural import counted
+
+_UNITS = {"day": 86_400, "hour": 3_600, "minute": 60, "second": 1}
+
+
+@server_command
+@click.argument("queue")
+@click.option("--for", "seconds", type=Seconds(), help="Resume after this time, such as 30m.")
+def command(session: Session, queue: str, seconds: int | None) -> None:
+    """Stop the deliveries of a queue. Sends, deletes and retention go on."""
+    answer = session.client.call("PauseQueue", QueueUrl=session.client.queue_url(queue), Seconds=seconds)
+    end = write_pause_end(answer["PausedUntil"]) if answer.get("PausedUntil") else f"you run `cqs resume {queue}`"
+    kept_s = answer["MessageRetentionPeriod"]
+    kept = next(counted(kept_s // size, unit) for unit, size in _UNITS.items() if kept_s % size == 0)
+    session.report(answer, f"{queue} is paused until {end}. Messages still expire {kept} after they were sent.")
