@@ -79,6 +79,9 @@ USER_EDITS = Feature(
 )  # fmt: skip
 
 PAUSES = Feature("pauses", "Pauses need", 1, False, ("Queue.paused_until_ms",))
+EARLY_SCOPES = Feature(
+    "early scopes", "Scopes set before their filters need", 1, False, ("Subscription.is_scope_early",)
+)
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
