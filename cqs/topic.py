@@ -62,6 +62,8 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """A webhook whose UnsubscribeURL was visited. It is pending, and kept only so that its token can restore it."""
     is_authenticated: bool = True
     """It needed no confirmation, or that was signed and asked for AuthenticateOnUnsubscribe."""
+    is_scope_early: bool = False
+    """The scope MessageBody was set for a filter that is yet to come."""
 
     @property
     def is_queue(self) -> bool:
@@ -92,6 +94,11 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     @property
     def is_body_filtered(self) -> bool:
         return self.attributes.get("FilterPolicyScope") == "MessageBody"
+
+    @property
+    def has_leftover_scope(self) -> bool:
+        """Tells whether an older version has stored the scope MessageBody without a filter."""
+        return self.is_body_filtered and not (self.filter_policy or self.is_scope_early)
 
     @property
     def dead_letter_arn(self) -> str:

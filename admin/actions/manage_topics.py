@@ -124,6 +124,8 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     now = {name: text for name, text in write_fields(subscription).items() if name in _FILTER or form.has(name)}
     entered, what = {name: form.word(name) for name in now}, "subscription" if subscription.is_webhook else "filter"
     changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, f"this {what}")}
+    if changes.get("FilterPolicy") and not subscription.filter_policy:
+        changes["FilterPolicyScope"] = entered["FilterPolicyScope"]
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
     text = f"The {what} was saved." if changes else "Nothing had changed."
     return ActionResult(text, context.links.topic(topic), target=topic.arn)

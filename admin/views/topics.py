@@ -116,7 +116,8 @@ async def confirm_delete(context: RequestContext) -> web.StreamResponse:
 
 def write_fields(subscription: Subscription) -> dict[str, str]:
     """The fields of its form, as a browser returns them."""
-    scope = "MessageBody" if subscription.is_body_filtered else "MessageAttributes"
+    is_on_body = subscription.is_body_filtered and not subscription.has_leftover_scope
+    scope = "MessageBody" if is_on_body else "MessageAttributes"
     fields = {"FilterPolicy": subscription.filter_policy, "FilterPolicyScope": scope}
     if subscription.is_webhook:
         fields[policy.ATTRIBUTE] = subscription.attributes.get(policy.ATTRIBUTE, "")

@@ -102,10 +102,14 @@ def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
 
 def change_subscription(topic: Topic, subscription: Subscription, changes: Mapping[str, str]) -> Subscription:
     """The subscription with these attributes. An empty value removes any but RawMessageDelivery, as `{}` does a
-    filter."""
+    filter. A filter's scope is removed with it, but may be set before it: Terraform relies on both."""
+    if changes.get("FilterPolicy") == "":
+        changes = {"FilterPolicyScope": "", **changes}
     changed = replace(subscription, attributes=_merge(subscription.attributes, changes, _SUBSCRIPTION))
     if changed.filter_policy and filter_parser.parse(changed.filter_policy, changed.is_body_filtered) is None:
-        return change_subscription(topic, changed, {"FilterPolicy": ""})
+        return change_subscription(topic, subscription, {**changes, "FilterPolicy": ""})
+    if changes.keys() & {"FilterPolicy", "FilterPolicyScope"}:
+        changed = replace(changed, is_scope_early=changed.is_body_filtered and not changed.filter_policy)
     if changed.dead_letter_arn.endswith(FIFO_SUFFIX) and not topic.is_fifo:
         raise InvalidParameter("RedrivePolicy: a FIFO queue can not be the dead-letter queue of a standard topic")
     is_fifo = changed.is_queue and changed.endpoint.endswith(FIFO_SUFFIX)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from cqs.auth.key_ring import KeyRing
 from cqs.errors import InvalidParameter, NotFound, SubscriptionLimitExceeded
-from cqs.features import WEBHOOKS
+from cqs.features import EARLY_SCOPES, WEBHOOKS
 from cqs.identity import Caller
 from cqs.queue import name_of_arn
 from cqs.service.engine import Engine
@@ -85,7 +85,10 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
         if existing.is_cancelled:
             return current.with_subscription(replace(new, id=existing.id))
         if existing.is_pending and not existing.attributes:  # An export can't tell those of a pending one.
-            return current.with_subscription(replace(existing, attributes=new.attributes))
+            return current.with_subscription(rules.change_subscription(current, existing, new.attributes))
+        if not (new.filter_policy or existing.filter_policy) and (scope := new.attributes.get("FilterPolicyScope")):
+            existing = rules.change_subscription(current, existing, {"FilterPolicyScope": scope})
+            current = current.with_subscription(existing)
         if not rules.is_same({**existing.attributes, **new.attributes}, existing.attributes):
             raise InvalidParameter("Attributes Reason: Subscription already exists with different attributes")
         return current
@@ -95,13 +98,17 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
-    """All or none."""
+    """Makes all changes or none. A new filter does not inherit a leftover scope, unless an older node is alive, which
+    may just have stored the scope for this filter."""
+    lacks_scope = "FilterPolicy" in changes and "FilterPolicyScope" not in changes
+    may_reset = lacks_scope and not await engine.cluster.find_nodes_without(EARLY_SCOPES, may_recall=True)
 
     def change(current: Topic) -> Topic:
         existing = current.find_subscription(subscription_id)
         if existing is None:
             raise NotFound("Subscription")
-        return current.with_subscription(rules.change_subscription(current, existing, changes))
+        reset = {"FilterPolicyScope": ""} if may_reset and existing.has_leftover_scope else {}
+        return current.with_subscription(rules.change_subscription(current, existing, {**changes, **reset}))
 
     await topics.edit(engine, topic, change)
 
