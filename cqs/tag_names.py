@@ -8,6 +8,8 @@ from difflib import get_close_matches
 from cqs.options.table import TAGS
 
 PREFIX = "cqs:"
+UNFINISHED = "cqs-import"
+"""A queue or topic has this tag while `cqs import` sets it up."""
 KNOWN = [name.removeprefix(PREFIX) for name in TAGS]
 
 

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
+from cqs.tag_names import UNFINISHED
 from cqs.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, mask_password
 from cqs.transfer import Notify
 from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
-from cqs.transfer.import_queues import UNFINISHED, Target, find_dead_letter_arn, warn_of_differences
+from cqs.transfer.import_queues import Target, find_dead_letter_arn, warn_of_differences
 from cqs.transfer.import_topics import drop_unknown_members
 from cqs.transfer.topic_calls import is_without_topics, list_topics, read_tags
 from cqs.util.plural import counted

@@ -17,11 +17,11 @@ from typing import Protocol
 from cqs.client import Client
 from cqs.errors import CqsError
 from cqs.limits import TAGS_MAX
+from cqs.tag_names import UNFINISHED
 from cqs.transfer import Notify
 from cqs.transfer.export_format import BadLine, QueueLine
 from cqs.transfer.pool_calls import read_own_limits, write_own_limits
 
-UNFINISHED = "cqs-import"
 _LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
 _ARN = re.compile(r"arn:[a-z-]+:(?P<service>sqs|sns):(?P<region>[\w*?-]*):(?P<account>[0-9]{12}):(?P<name>[\w.*?-]+)")
 

@@ -15,10 +15,11 @@ from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.identity import ACCOUNT_ID
+from cqs.tag_names import UNFINISHED
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer import Notify
 from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
-from cqs.transfer.import_queues import UNFINISHED, Target, blaming, mark_unfinished, rewrite_arns
+from cqs.transfer.import_queues import Target, blaming, mark_unfinished, rewrite_arns
 from cqs.transfer.topic_calls import (
     create_topic,
     describe_topic,

@@ -86,7 +86,7 @@ def _check_quotas(statements: list[Json]) -> None:
 
     check(len(statements), "statement", limits.POLICY_STATEMENTS_MAX, "the submitted policy")
     for raw in statements:
-        check(len(set(_list_principals(raw))), "principal", limits.POLICY_PRINCIPALS_MAX)
+        check(len(set(list_principals(raw))), "principal", limits.POLICY_PRINCIPALS_MAX)
         check(len(list_texts(get_member(raw, "Action"), "Action")), "action", limits.PERMISSION_ACTIONS_MAX)
         check(len(list_conditions(raw)), "condition", limits.POLICY_CONDITIONS_MAX)
 
@@ -112,7 +112,7 @@ def parse_statement(raw: Json, *, is_with_variables: bool) -> Statement:
         is_wide = is_allow is (f"Not{name}" in raw)
         return tuple([one or everything for one in listed or [None] if one or is_wide])
 
-    principals = resolve("Principal", [_principal(*named) for named in _list_principals(raw)], EVERYBODY)
+    principals = resolve("Principal", [_principal(*named) for named in list_principals(raw)], EVERYBODY)
     actions = resolve(
         "Action", [_action(text) for text in list_texts(get_member(raw, "Action"), "Action")], _EVERYTHING
     )
@@ -142,7 +142,7 @@ def get_member(raw: Json, name: str) -> object:
     return raw.get(name, raw.get(f"Not{name}"))
 
 
-def _list_principals(raw: Json) -> list[tuple[str, str]]:
+def list_principals(raw: Json) -> list[tuple[str, str]]:
     """Kind and name of each."""
     value = get_member(raw, "Principal")
     if value is None:

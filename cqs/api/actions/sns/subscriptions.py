@@ -13,7 +13,7 @@ from cqs.auth.restrictions import is_allowed
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint, authorize_role
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
 from cqs.identity import Mode, Role
-from cqs.service.topics import rules, subscriptions, topics
+from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, passwords, policy
 from cqs.shapes import topics as shapes
 from cqs.topic import Subscription, Topic
@@ -28,6 +28,9 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
     )
     await _authorize_queues(context, new)
+    if not (new.is_queue or context.engine.tuning.is_lenient_attributes):
+        with rules.blame_attributes():
+            portability.check_subscription(new, subscriptions.find_same(context.engine.key_ring, topic, new))
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     is_told = request.return_subscription_arn or not subscription.is_pending
@@ -111,7 +114,10 @@ async def get_subscription_attributes(
 async def set_subscription_attributes(context: Context, request: shapes.SetSubscriptionAttributesInput) -> None:
     topic, subscription = await _find(context, request.subscription_arn)
     changes = {request.attribute_name: request.attribute_value}
-    await _authorize_queues(context, rules.change_subscription(topic, subscription, changes))
+    changed = rules.change_subscription(topic, subscription, changes)
+    await _authorize_queues(context, changed)
+    if not context.engine.tuning.is_lenient_attributes:
+        portability.check_subscription(changed, subscription)
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)
 
 

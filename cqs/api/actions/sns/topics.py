@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from cqs import limits
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
-from cqs.service.topics import permissions, rules, topics
+from cqs.service.topics import permissions, portability, rules, topics
 from cqs.service.webhooks import policy
 from cqs.shapes import topics as shapes
+from cqs.tag_names import UNFINISHED
 from cqs.topic import Topic, TopicName
 
 
@@ -19,13 +21,18 @@ async def create_topic(context: Context, request: shapes.CreateTopicInput) -> sh
     authorize_role(context.access.mode, context.caller, context.action)
     key = TopicName(context.caller.account, request.name)
     attributes = {"DataProtectionPolicy": request.data_protection_policy, **request.attributes}
+    existing = await topics.find(context.engine, key)
     if context.caller.policy:
-        existing = await topics.find(context.engine, key)
         arn = existing.arn if existing else context.build_arn("sns", key.name)
         authorize_identity(context.caller, context.action, arn)
         if existing is None:
             authorize_policy(context.caller, arn, "", attributes.get("Policy", ""))
-    topic = await topics.create(context.engine, key, attributes, _parse_tags(request.tags), context.read_region())
+    tags = _parse_tags(request.tags)
+    if existing is None and not _is_lenient(context, tags):
+        portability.check_tags(tags, {})
+        with rules.blame_attributes():
+            portability.check_policy(attributes.get("Policy", ""), "")
+    topic = await topics.create(context.engine, key, attributes, tags, context.read_region())
     return shapes.CreateTopicResponse(topic_arn=topic.arn)
 
 
@@ -68,15 +75,22 @@ async def set_topic_attributes(context: Context, request: shapes.SetTopicAttribu
         raise InvalidSnsAttributeName("FifoTopic", rules.FIFO_RULE)
     if request.attribute_name == "Policy":
         authorize_policy(context.caller, topic.arn, permissions.read_policy(topic), request.attribute_value)
+        if not _is_lenient(context, topic.tags):
+            portability.check_policy(request.attribute_value, permissions.read_policy(topic))
     await topics.set_attributes(context.engine, topic, {request.attribute_name: request.attribute_value})
 
 
 async def tag_resource(context: Context, request: shapes.TagResourceRequest) -> shapes.EmptyResponse:
-    await topics.tag(context.engine, await _find_resource(context, request.resource_arn), _parse_tags(request.tags))
+    topic, tags = await _find_resource(context, request.resource_arn), _parse_tags(request.tags)
+    if not context.engine.tuning.is_lenient_attributes:
+        portability.check_tags(tags, topic.tags)
+    await topics.tag(context.engine, topic, tags)
     return shapes.EmptyResponse()
 
 
 async def untag_resource(context: Context, request: shapes.UntagResourceRequest) -> shapes.EmptyResponse:
+    if not context.engine.tuning.is_lenient_attributes:
+        portability.check_tag_keys(request.tag_keys)
     await topics.untag(context.engine, await _find_resource(context, request.resource_arn), set(request.tag_keys))
     return shapes.EmptyResponse()
 
@@ -105,6 +119,12 @@ async def _find_resource(context: Context, arn: str) -> Topic:
         return (await find_topic(context, arn, "ResourceArn")).topic
     except NotFound as error:
         raise ResourceNotFound("Resource does not exist") from error
+
+
+def _is_lenient(context: Context, tags: dict[str, str]) -> bool:
+    """Tells whether a topic with these tags may have what SNS refuses. One that is being imported may: it has the
+    import's tag, or no room for it."""
+    return context.engine.tuning.is_lenient_attributes or UNFINISHED in tags or len(tags) == limits.TAGS_MAX
 
 
 def _parse_tags(tags: list[shapes.Tag]) -> dict[str, str]:
