@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 import re
 import socket
 import ssl
@@ -76,7 +77,7 @@ class WebhookClient:
             reason = getattr(error.certificate_error, "verify_message", "").removesuffix(".")
             raise NoAnswer(f"The receiver's certificate is not valid: {reason}. See the setting webhook_ca.") from error
         except aiohttp.ClientConnectorError as error:
-            raise NoAnswer(f"No connection: {error.os_error.strerror or type(error.os_error).__name__}") from error
+            raise NoAnswer(f"No connection: {_describe_failure(error.os_error)}") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:  # Their texts may quote the URL or the response.
             raise NoAnswer(f"The receiver gave no HTTP response: {type(error).__name__}.") from error
 
@@ -106,10 +107,18 @@ class WebhookClient:
     def _open_socket(self, found: Sequence[Any]) -> socket.socket:
         family, kind, protocol, _, (address, *_) = found
         if not self._allowed.allows_address(address):
-            raise OSError(errno.EACCES, describe_refusal(f"the address {address}"))
+            # The subscriber reads this text, and must not learn what a private name resolves to.
+            raise OSError(errno.EACCES, describe_refusal("the address of this host"))
         opened = socket.socket(family, kind, protocol)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RESPONSE_BYTES_MAX)  # for what precedes `_Call`
         return opened
+
+
+def _describe_failure(error: OSError) -> str:
+    """Says why a connection failed. The text of asyncio has the resolved address in place of the reason."""
+    if error.errno and "Connect call failed" in str(error):
+        return os.strerror(error.errno)
+    return error.strerror or type(error).__name__
 
 
 class _Connector(aiohttp.TCPConnector):

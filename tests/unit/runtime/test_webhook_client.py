@@ -41,6 +41,24 @@ async def test_no_name_or_form_leads_to_an_address_that_is_not_listed(host):
     assert inner.calls == []
 
 
+@pytest.mark.parametrize("addresses", [["127.0.0.2"], ["127.0.0.2", "127.0.0.3"]])
+async def test_refusal_does_not_tell_what_a_name_resolves_to(addresses):
+    with Receiver(host="127.0.0.2") as inner, Receiver(host="127.0.0.3", port=inner.server_port):
+        async with posting(*addresses) as post:
+            with pytest.raises(NoAnswer, match="webhook_hosts") as refusal:
+                await post(f"http://hooks.test:{inner.server_port}/")
+
+    assert "127.0.0" not in str(refusal.value)
+
+
+async def test_failed_connection_is_told_by_its_reason_without_the_address():
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        async with posting("127.0.0.1") as post:
+            with pytest.raises(NoAnswer, match=r"^No connection: Connection refused$"):
+                await post(f"http://hooks.test:{deaf.getsockname()[1]}/")
+
+
 async def test_only_the_listed_one_of_several_addresses_is_called():
     with Receiver() as listed, Receiver(host="127.0.0.2", port=listed.server_port) as inner:
         async with posting("127.0.0.2", "127.0.0.1") as post:
