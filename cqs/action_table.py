@@ -122,6 +122,7 @@ DescribeShards      own                          queue        read_only     no  
 PeekKeptCopies      own                          subscription read_only     no    page   read    no     always   none  none  Subscribe
 RedriveSubscription own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Publish
 PurgeKeptCopies     own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Unsubscribe
+ListWebhooks        own                          topic        read_only     no    size   read    no     always   none  none  ListSubscriptionsByTopic
 HealthCheck         own                          account      read_only     no    urgent read    no     always   none  none  exempt
 GetNodeStatistics   own                          account      read_only     no    size   read    no     always   none  none  GetQueueAttributes
 DrainNode           own                          server       operator      no    urgent logged  no     always   none  none  refused

@@ -172,6 +172,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(kept.peek_kept_copies),
     define(kept.redrive_subscription),
     define(kept.purge_kept_copies),
+    define(kept.list_webhooks),
     define(extensions.health_check),
     define(extensions.get_node_statistics),
     define(extensions.drain_node),

@@ -310,3 +310,4 @@ class Actions(BatchCaller):
     peek_kept_copies = _derive(kept.PeekKeptCopiesRequest, kept.PeekKeptCopiesResult)
     redrive_subscription = _derive(kept.RedriveSubscriptionRequest, kept.RedriveSubscriptionResult)
     purge_kept_copies = _derive(kept.PurgeKeptCopiesRequest, Output)
+    list_webhooks = _derive(kept.ListWebhooksRequest, kept.ListWebhooksResult)

@@ -177,6 +177,7 @@ class Client:
     peek_kept_copies = _block(Actions.peek_kept_copies)
     redrive_subscription = _block(Actions.redrive_subscription)
     purge_kept_copies = _block(Actions.purge_kept_copies)
+    list_webhooks = _block(Actions.list_webhooks)
 
 
 class _BlockingActions(Actions):

@@ -1,4 +1,4 @@
-"""Input and output of the extension actions on the copies that a subscribed queue has refused
+"""Input and output of the extension actions on failing subscribers and the copies that they have refused
 (docs/reference/extensions.md)."""
 
 from __future__ import annotations
@@ -49,3 +49,21 @@ class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
 
 class PurgeKeptCopiesRequest(Shape, frozen=True, kw_only=True, gc=False):
     subscription_arn: str
+
+
+class ListWebhooksRequest(Shape, frozen=True, kw_only=True, gc=False):
+    topic_arn: str
+    next_token: str | None = None
+
+
+class Webhook(Output, frozen=True, kw_only=True, gc=False):
+    """This is a webhook's state. `endpoint` has no password, and `problem` says why it takes no copy now."""
+
+    endpoint: str
+    pending_confirmation: bool
+    problem: str
+
+
+class ListWebhooksResult(Output, frozen=True, kw_only=True, gc=False):
+    webhooks: list[Webhook]
+    next_token: str = ""

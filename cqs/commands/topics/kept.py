@@ -10,7 +10,7 @@ import click
 from cqs.client import CallFailed, Client
 from cqs.commands.messages.peek import BODY_SHOWN, PAGE_MAX
 from cqs.commands.server_command import Session, confirmed, retrying_command, server_command, table
-from cqs.commands.topics.subscribers import find_subscription
+from cqs.commands.topics.subscribers import find_subscription, list_webhooks, take_pending_problem
 from cqs.errors import CqsError
 from cqs.topic import WEBHOOK_PROTOCOLS, mask_password
 from cqs.transfer.topic_calls import find_topic, list_subscriptions
@@ -78,11 +78,13 @@ def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
 
 def _list_troubled(session: Session, topic: str) -> Iterator[dict[str, object]]:
     """How many copies are kept for a pending webhook is not known."""
-    client = session.client
-    for endpoint, protocol, arn in list_subscriptions(client, find_topic(client, topic)):
+    client, topic_arn = session.client, find_topic(session.client, topic)
+    listed = list_subscriptions(client, topic_arn)
+    webhooks = [] if all(one.arn for one in listed) else list_webhooks(client, topic_arn)
+    for endpoint, protocol, arn in listed:
         if not arn:
             if protocol in WEBHOOK_PROTOCOLS:
-                yield {"Endpoint": endpoint, "Kept": None, "Problem": "is not confirmed"}
+                yield {"Endpoint": endpoint, "Kept": None, "Problem": take_pending_problem(webhooks, endpoint)}
             continue
         try:
             found = client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)

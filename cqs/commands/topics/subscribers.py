@@ -5,10 +5,13 @@ from __future__ import annotations
 
 import re
 
+import msgspec
+
 from cqs.client import CallFailed, Client
 from cqs.client.options import split_endpoints
+from cqs.shapes.kept import ListWebhooksResult, Webhook
 from cqs.topic import SQS, is_masked, mask_password
-from cqs.transfer.topic_calls import Listed, find_topic, list_subscriptions
+from cqs.transfer.topic_calls import Listed, find_topic, is_without_topics, list_subscriptions
 
 _QUEUE_URL = re.compile(r"https?://[^/@]+(/[^?]*)?/([0-9]{12}|queue)/[^/?]+/?")
 
@@ -40,8 +43,31 @@ def find_subscription(client: Client, topic: str, subscriber: str, *, may_ask: b
     if found[0].arn:
         return found[0].arn
     if not may_ask:
-        raise CallFailed(f"{shown!r} is not confirmed; give the ARN that `cqs topic subscribe` prints")
+        problem = take_pending_problem(list_webhooks(client, arn), shown).removesuffix(".")
+        raise CallFailed(f"{shown!r} {problem}; give the ARN that `cqs topic subscribe` prints")
     return _ask_for_arn(client, arn, subscriber, found)
+
+
+def list_webhooks(client: Client, topic_arn: str) -> list[Webhook]:
+    """Returns the states of the caller's webhooks, or none if the server lacks this extension."""
+    found: list[Webhook] = []
+    token = None
+    try:
+        while token != "":
+            page = msgspec.convert(client.call("ListWebhooks", TopicArn=topic_arn, NextToken=token), ListWebhooksResult)
+            found, token = found + page.webhooks, page.next_token
+    except CallFailed as error:
+        if not is_without_topics(error):
+            raise
+    return found
+
+
+def take_pending_problem(webhooks: list[Webhook], endpoint: str) -> str:
+    """Returns the problem of a pending webhook, and removes it from the list, since several may show the same URL."""
+    for index, one in enumerate(webhooks):
+        if one.pending_confirmation and one.endpoint == endpoint:
+            return webhooks.pop(index).problem
+    return "is not confirmed"
 
 
 def _ask_for_arn(client: Client, topic_arn: str, subscriber: str, pending: list[Listed]) -> str:

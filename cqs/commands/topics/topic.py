@@ -17,7 +17,7 @@ from cqs.commands.parameters import pairs, read_attributes, read_body, read_poli
 from cqs.commands.queues.create import add_fifo_suffix, find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
 from cqs.commands.topics.kept import kept, purge, redrive
-from cqs.commands.topics.subscribers import find_subscription, infer_protocol
+from cqs.commands.topics.subscribers import find_subscription, infer_protocol, list_webhooks
 from cqs.config.topics import FILTER_SCOPES
 from cqs.service.permissions import add_topic_statement
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
@@ -55,6 +55,10 @@ def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str],
 def show(session: Session, topic: str) -> None:
     """Show a topic's attributes, tags and subscriptions."""
     found = describe_topic(session.client, find_topic(session.client, topic))
+    if any(one.protocol in WEBHOOK_PROTOCOLS for one in found.subscriptions):
+        session.warn(
+            *(f"{one.endpoint} {one.problem}" for one in list_webhooks(session.client, found.arn) if one.problem)
+        )
     if session.is_json:
         session.show_json({name: value for name, value in msgspec.to_builtins(found).items() if name != "Type"})
         return

@@ -116,7 +116,8 @@ class Recovery:
         engine, target = self.engine, await self._find_target("RedriveSubscription", "SendMessage")
         subscription = self.subscription
         if subscription.is_pending:
-            raise InvalidParameterValue(f"{subscription.endpoint} is not confirmed.")
+            problem = self._find_problem(target) or "is not confirmed"
+            raise InvalidParameterValue(f"{subscription.endpoint} {problem.removesuffix('.')}.")
         if subscription.is_queue and (problem := self._find_problem(target)):
             raise InvalidParameterValue(f"The queue {subscription.endpoint} {problem}.")
         source = await (self._find_dead_letters(target) if is_dead_letters else self._find_kept())

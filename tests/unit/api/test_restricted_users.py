@@ -15,6 +15,7 @@ from cqs.api import operations
 from cqs.auth.policy.identity import compose
 from cqs.identity import Mode, Role
 from cqs.shapes.shape import Shape
+from cqs.topic import Subscription, TopicName
 from tests.protocol.world import FORM
 from tests.unit.api.auth.test_identity_actions import CALLS as ON_USERS
 from tests.unit.api.signed_world import DEAD_ARN, URL, make_signed_world, members, said
@@ -367,3 +368,18 @@ async def test_a_repeated_call_is_decided_once(monkeypatch):
         members(await shop.world.call(user, "SendMessage", QueueUrl=URL, MessageBody="x"))
 
     assert decided == ["shop"]
+
+
+async def test_webhooks_are_listed_only_for_those_who_could_subscribe_them():
+    shop = await Shop.make()
+    engine = shop.world.bench.engine
+    hooks = tuple(
+        Subscription(id=owner, owner=owner, principal="", endpoint=f"http://{owner}.test/", protocol="http")
+        for owner in sorted((OURS, THEIRS))
+    )
+    await engine.topics.edit(TopicName(OURS, "events"), lambda now: msgspec.structs.replace(now, subscriptions=hooks))
+    await shop.restrict(allow("sns:ListSubscriptionsByTopic"))
+
+    for user, seen in (("alice", [f"http://{OURS}.test/"]), ("shop", [])):
+        listed = members(await shop.world.call(user, "ListWebhooks", TopicArn=TOPIC))["Webhooks"]
+        assert [one["Endpoint"] for one in listed] == seen

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from cqs import limits
+from cqs.api import operations
 from tests.protocol.measured import measured
 from tests.subscribers import FAILURE, LOOPBACK, MASKED, PASSWORD, PLAIN, URL, count_backlog, fail, keep, subscribe
 from tests.unit.commands.test_server_commands import Shell
@@ -49,6 +51,27 @@ async def test_pending_subscriptions_are_made_asked_again_shown_and_ended(shell)
     for subscriber in (URL, ADDRESS, by_arn):
         await topic(shell, "unsubscribe", "t", subscriber)
     assert [one.endpoint for one in (await read_topic(shell)).subscriptions] == [f"{SQS}:orders"]
+
+
+async def test_reason_of_a_failed_confirmation_is_shown(shell, monkeypatch):
+    monkeypatch.setattr(limits, "TOPIC_PAGE", 1)
+    await add(shell, URL.replace(PASSWORD, "another"), is_pending=True)
+    stored, webhook = await read_topic(shell), await add(shell, URL, is_pending=True)
+    await fail(shell.node.bench.engine, stored, webhook)
+    problem = f"is not confirmed: {FAILURE}"
+
+    assert sorted(one["Problem"] for one in await shell.json("topic", "kept", "t")) == ["is not confirmed", problem]
+    for arguments in (["show", "t"], ["redrive", "t", stored.build_arn(webhook)]):
+        result = await shell.run("topic", *arguments)
+        text = f"{result.output}{result.exception}"
+        assert f"{MASKED} {problem}" in text and PASSWORD not in text
+
+
+async def test_pending_webhook_is_listed_by_an_older_server(shell, monkeypatch):
+    monkeypatch.delitem(operations.EXTENDED, b"AmazonSQS.ListWebhooks")
+    await fail(shell.node.bench.engine, await read_topic(shell), await add(shell, URL, is_pending=True))
+
+    assert [one["Problem"] for one in await shell.json("topic", "kept", "t")] == ["is not confirmed"]
 
 
 async def test_url_of_a_queue_still_names_the_queue(shell):

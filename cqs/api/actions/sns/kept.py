@@ -1,21 +1,26 @@
-"""PeekKeptCopies, RedriveSubscription and PurgeKeptCopies. As extensions they are called, and fail, in SQS's way. They
-raise ResourceNotFound, and what `Recovery` raises."""
+"""PeekKeptCopies, RedriveSubscription, PurgeKeptCopies and ListWebhooks. As extensions they are called, and fail, in
+SQS's way. They raise ResourceNotFound, and what `Recovery` raises."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
+
+from msgspec.structs import replace
 
 from cqs import ids
 from cqs.api.actions.extensions import parse_token
 from cqs.api.actions.message_attributes import to_wire
+from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.changes.notes import note
-from cqs.errors import InvalidParameter, InvalidParameterValue, ResourceNotFound
+from cqs.errors import AccessDenied, InvalidParameter, InvalidParameterValue, NotFound, ResourceNotFound
 from cqs.service.descriptions import name_subscription
 from cqs.service.peek import COUNT_DEFAULT
 from cqs.service.topics import rules, topics
 from cqs.service.topics.recovery import Recovery
 from cqs.shapes import kept as shapes
+from cqs.topic import Subscription, Topic
 
 
 async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesRequest) -> shapes.PeekKeptCopiesResult:
@@ -62,6 +67,25 @@ async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesReq
     note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: kept copies purged")
 
 
+async def list_webhooks(context: Context, request: shapes.ListWebhooksRequest) -> shapes.ListWebhooksResult:
+    """Lists the webhooks whose problem PeekKeptCopies would tell the caller. That action needs an ARN, which SNS does
+    not list for a pending subscription."""
+    try:
+        topic = (await find_topic(replace(context, action="ListSubscriptionsByTopic"), request.topic_arn)).topic
+        by_arn = {topic.build_arn(one): one for one in topic.subscriptions if one.is_webhook and not one.is_cancelled}
+        page, token = take_page(by_arn, request.next_token or "")
+    except InvalidParameter as error:
+        raise InvalidParameterValue(str(error)) from error
+    except NotFound as error:
+        raise ResourceNotFound("Topic does not exist.") from error
+    webhooks = []
+    for one in page:
+        with suppress(AccessDenied):
+            problem = await _build_recovery(context, topic, one).find_problem()
+            webhooks.append(shapes.Webhook(endpoint=one.endpoint, pending_confirmation=one.is_pending, problem=problem))
+    return shapes.ListWebhooksResult(webhooks=webhooks, next_token=token)
+
+
 async def find_recovery(context: Context, arn: str) -> Recovery:
     try:
         topic_arn, subscription_id = rules.parse_subscription_arn(arn)
@@ -71,6 +95,10 @@ async def find_recovery(context: Context, arn: str) -> Recovery:
     subscription = topic.find_subscription(subscription_id) if topic else None
     if topic is None or subscription is None:
         raise ResourceNotFound("Subscription does not exist.")
+    return _build_recovery(context, topic, subscription)
+
+
+def _build_recovery(context: Context, topic: Topic, subscription: Subscription) -> Recovery:
     access, caller = context.access, context.caller
     return Recovery(context.engine, access.mode, caller, partial(access.authorize, caller), topic, subscription)
 

@@ -66,7 +66,7 @@ async def test_scope_lasts_until_its_filter_is_removed(bench, first, steps, expe
 async def test_leftover_scope_is_dropped_unless_an_older_node_runs(bench, monkeypatch, stored, older, steps, expected):
     topic = await create_topic(bench)
     subscription = await store_as_release(bench, topic, stored)
-    monkeypatch.setattr(bench.engine.cluster, "find_nodes_without", AsyncMock(return_value=older))
+    monkeypatch.setattr(type(bench.engine.cluster), "find_nodes_without", AsyncMock(return_value=older))
 
     assert await change_and_publish(bench, topic, subscription, steps) == [expected]
 
