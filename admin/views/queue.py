@@ -9,6 +9,7 @@ from aiohttp import web
 
 from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
+from cqs.metrics.declarations import MESSAGE_TIME_BOUNDS
 from cqs.node import statistics
 from cqs.queue import Queue
 from cqs.service import counts
@@ -38,6 +39,14 @@ class Group(msgspec.Struct, frozen=True):
     in_flight: int
 
 
+class Times(msgspec.Struct, frozen=True):
+    """This holds how long a queue's messages took on this node: `recent` covers ten minutes, `buckets` all time."""
+
+    recent: dict[str, float]
+    buckets: list[tuple[float, float | None, int, int]]
+    """Each bucket in use has its bounds in seconds, and its numbers of waits and of processing times."""
+
+
 async def show(context: RequestContext) -> web.StreamResponse:
     """The page. Raises QueueDoesNotExist, AccessDenied."""
     queue = context.queue("GetQueueAttributes")
@@ -63,6 +72,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         groups=await context.console.result_cache.get(
             ("groups", queue.storage_id), lambda: _groups(context, queue), is_fresh=not context.is_refresh
         ),
+        times=_read_times(context, queue),
         groups_max=GROUPS_SCANNED_MAX,
         receivers=context.console.recent_events.receivers(queue),
         names=await context.names(),
@@ -71,6 +81,15 @@ async def show(context: RequestContext) -> web.StreamResponse:
         topics=(await list_feeding(context, queue))[:SOURCES_MAX],
         snippets=_snippets(context, queue),
     )
+
+
+def _read_times(context: RequestContext, queue: Queue) -> Times | None:
+    stats = context.console.engine.metrics.queues.get(queue.key)
+    if stats is None or stats.ring is None:
+        return None
+    bounds = MESSAGE_TIME_BOUNDS
+    buckets = zip((0.0, *bounds), (*bounds, None), stats.waits.counts, stats.processing.counts, strict=True)
+    return Times(stats.ring.recent(context.now_ms // 1_000), [one for one in buckets if any(one[2:])])
 
 
 async def _state(context: RequestContext, queue: Queue) -> ShardState | None:

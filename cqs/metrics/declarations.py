@@ -13,6 +13,7 @@ from enum import StrEnum
 import msgspec
 
 QUEUE_LABELS = ("account", "queue")
+TENANT_LABELS = (*QUEUE_LABELS, "tenant")
 TOPIC_LABELS = ("account", "topic")
 
 
@@ -67,8 +68,8 @@ def _of_topic(name: str, help_text: str, *labels: str, word: str = "") -> Metric
     return _declare(f"cqs_topic_{name}_total", Kind.COUNTER, help_text, labels=(*TOPIC_LABELS, *labels), word=word)
 
 
-def _depth(name: str, help_text: str, word: str = "") -> Metric:
-    return _declare(f"cqs_{name}", Kind.GAUGE, help_text, labels=QUEUE_LABELS, word=word, scope=Scope.SHARED)
+def _depth(name: str, help_text: str, word: str = "", *, labels: tuple[str, ...] = QUEUE_LABELS) -> Metric:
+    return _declare(f"cqs_{name}", Kind.GAUGE, help_text, labels=labels, word=word, scope=Scope.SHARED)
 
 
 def _seconds(name: str, help_text: str, *labels: str, bounds: tuple[float, ...]) -> Metric:
@@ -80,6 +81,7 @@ QUEUE_COUNTERS: dict[str, Metric] = {
     "received": _of_queue(
         "messages_received", "Messages delivered to receivers; each delivery counts.", "NumberOfMessagesReceived"
     ),
+    "redelivered": _of_queue("messages_redelivered", "Deliveries after a message's first from this queue."),
     "deleted": _of_queue("messages_deleted", "Messages deleted by receivers.", "NumberOfMessagesDeleted"),
     "empty_receives": _of_queue(
         "empty_receives", "Receives that returned no message, including long polls.", "NumberOfEmptyReceives"
@@ -137,6 +139,19 @@ MESSAGE_SIZE = _declare(
     "cqs_message_size_bytes", Kind.HISTOGRAM, "Size of sent messages, including attributes.", labels=QUEUE_LABELS,
     word="SentMessageSize", bounds=tuple(float(1 << bits) for bits in SIZE_BITS),
 )  # fmt: skip
+MESSAGE_TIME_BOUNDS = (0.01, 0.05, 0.25, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0)
+MESSAGE_WAIT = _seconds(
+    "message_wait",
+    "Time from send to first receive, without any delay. A dead letter waits from its arrival.",
+    *QUEUE_LABELS,
+    bounds=MESSAGE_TIME_BOUNDS,
+)
+MESSAGE_PROCESSING = _seconds(
+    "message_processing",
+    "Time from a receive to the delete with its receipt handle. Pops are not counted.",
+    *QUEUE_LABELS,
+    bounds=MESSAGE_TIME_BOUNDS,
+)
 
 QUEUE_VISIBLE = _depth("messages_visible", "Messages available for receiving.", "ApproximateNumberOfMessagesVisible")
 QUEUE_IN_FLIGHT = _depth(
@@ -149,7 +164,7 @@ QUEUE_DELAYED = _depth(
 )
 QUEUE_OLDEST = _depth(
     "oldest_message_age_seconds",
-    "Age of the oldest visible message, ignoring messages received three times or more. 0 = none.",
+    "Age of the oldest message that is visible or in flight, however often it was received. 0 = none.",
     "ApproximateAgeOfOldestMessage",
 )
 QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue; older messages are deleted.")
@@ -168,6 +183,21 @@ POOL_ZONES = _depth(
     "pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants (only pools)."
 )
 POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused (only pools).")
+TENANT_VISIBLE = _depth(
+    "pool_tenant_messages_visible",
+    "Visible messages of a pool's ten largest tenants, counted about every 15 s. Only for scrapes that are "
+    "local or have metrics_token.",
+    labels=TENANT_LABELS,
+)
+TENANT_OLDEST = _depth(
+    "pool_tenant_oldest_message_age_seconds",
+    "Longest time that a message of such a tenant has been visible; a lower bound if it has over 16 zones.",
+    labels=TENANT_LABELS,
+)
+POOL_RANKED = _depth(
+    "pool_tenant_ranking_complete",
+    "0 if large tenants may be missing: there are too many for one count, or they can't be listed (only pools).",
+)
 SHARD_GAUGES: dict[str, Metric] = {
     "wanted": _depth("shards_wanted", "Shards that the load asks for, also above the cap (only sharded queues)."),
     "writable": _depth("shards_writable", "Shards that take sends (only sharded queues)."),

@@ -16,7 +16,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
-from cqs.metrics.declarations import Metric
+from cqs.metrics.declarations import MESSAGE_TIME_BOUNDS, Metric
 
 _NS = 1_000_000_000
 
@@ -58,6 +58,36 @@ class Histogram:
             if count and reached >= share * count:
                 return bound / self.unit
         return self._bounds[-1] / self.unit if count else 0.0
+
+
+class MessageTimes(Histogram):
+    """Counts the milliseconds between two events in the lives of messages, and keeps the longest."""
+
+    __slots__ = ("_longest_ms",)
+
+    def __init__(self) -> None:
+        super().__init__(MESSAGE_TIME_BOUNDS, 1_000)
+        self._longest_ms = 0
+
+    def record(self, took_ms: int) -> None:
+        """Counts one message. Two clocks can yield a negative time, which counts as 0: Prometheus would take a
+        falling sum for a restart."""
+        if took_ms > self._longest_ms:
+            self._longest_ms = took_ms
+        elif took_ms < 0:
+            took_ms = 0
+        self.counts[bisect_left(self._bounds, took_ms)] += 1
+        self.total += took_ms
+
+    def add(self, other: MessageTimes) -> None:
+        """Adds the other one's counts."""
+        self.counts = [mine + theirs for mine, theirs in zip(self.counts, other.counts, strict=True)]
+        self.total += other.total
+
+    def take_longest_s(self) -> float:
+        """Returns the longest time since the last call, or 0 if there was none."""
+        longest_ms, self._longest_ms = self._longest_ms, 0
+        return longest_ms / 1_000
 
 
 BUCKETS = 80

@@ -10,6 +10,7 @@ Windows are ten minutes long.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import accumulate
 
 import msgspec
 from prometheus_client.core import Metric as Family
@@ -18,9 +19,10 @@ from prometheus_client.registry import Collector
 
 from cqs.cache.interface import Counts
 from cqs.identity import DEFAULT_ACCOUNT
+from cqs.metrics.declarations import MESSAGE_TIME_BOUNDS
 from cqs.metrics.depths import age_s
-from cqs.metrics.node import hit_ratio
-from cqs.metrics.workers import Share
+from cqs.metrics.node import compute_mean_s, hit_ratio
+from cqs.metrics.workers import Buckets, Share
 from cqs.queue import QueueName
 
 DOMAIN = "cqs"
@@ -68,23 +70,31 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("CacheHitRatio", "Share of received messages that the cache served; 1 = all.",
               lambda facts: hit_ratio(facts.recent) if facts.recent else 1.0),
     Attribute("MessagesInQueue", "Messages visible, in flight and delayed.", _messages),
-    Attribute("OldestMessageAge", "Seconds since the oldest visible message was sent; 0 = none.",
+    Attribute("OldestMessageAge", "Seconds since the oldest visible or in-flight message was sent; 0 = none.",
               lambda facts: age_s(facts.counts.oldest_ms, facts.now_ms)),
     Attribute("HiddenMessages", "Messages in flight.", lambda facts: facts.counts.in_flight),
     Attribute("VisibleMessages", "Messages available for receiving.", lambda facts: facts.counts.ready),
     Attribute("DelayedMessages", "Delayed messages that are not available yet.", lambda facts: facts.counts.delayed),
+    Attribute("Redeliveries", "Deliveries after a message's first.", _recent("redelivered")),
+    Attribute("MeanWaitTime", "Mean seconds from send to first receive, without any delay.",
+              lambda facts: compute_mean_s(facts.recent, "waited_ms", "first_receives")),
+    Attribute("MaxWaitTime", "The longest such wait.", lambda facts: facts.recent["longest_wait_s"]),
+    Attribute("MeanProcessingTime", "Mean seconds from receive to delete.",
+              lambda facts: compute_mean_s(facts.recent, "processed_ms", "processed")),
+    Attribute("MaxProcessingTime", "The longest such time.", lambda facts: facts.recent["longest_processing_s"]),
     Attribute("RecentNumberOfSends", "Messages sent.", _recent("sent"), True),
     Attribute("RecentNumberOfReceives", "Messages delivered to receivers.", _recent("received"), True),
     Attribute("RecentNumberOfEmptyReceives", "Receives that returned no message.", _recent("empty_receives"), True),
     Attribute("NumberOfMessagesDeleted", "Messages deleted.", _recent("deleted"), True),
     Attribute("QueueDepth", "The same as MessagesInQueue.", _messages, True),
-    Attribute("OldestAvailableMessageTS", "When the oldest visible message was sent, Unix time in ms; 0 = none.",
+    Attribute("OldestAvailableMessageTS", "When the message of OldestMessageAge was sent, Unix time in ms; 0 = none.",
               lambda facts: facts.counts.oldest_ms or 0, True),
     Attribute("NumberOfLongPollReceivesForQueue", "Long polls waiting on this node.",
               lambda facts: facts.waiting, True),
 )  # fmt: skip
+_QUEUE_ONLY = ("NumberOfLongPollReceivesForQueue", "MaxWaitTime", "MaxProcessingTime")
 NODE_ATTRIBUTES: tuple[Attribute, ...] = (
-    *(one for one in QUEUE_ATTRIBUTES if one.name != "NumberOfLongPollReceivesForQueue"),
+    *(one for one in QUEUE_ATTRIBUTES if one.name not in _QUEUE_ONLY),
     Attribute("NumberOfLongPollReceives", "Long polls waiting on this node.", lambda facts: facts.waiting, True),
     Attribute("NumberOfActivelyPendingLongPollReceives", "The same: a poll ends when its client disconnects.",
               lambda facts: facts.waiting, True),
@@ -95,13 +105,22 @@ COMPOSITES = {
     "CallFailureStats": "Failed calls since the start, by action.",
 }
 """Attributes of the node bean."""
+HISTOGRAMS = {
+    "WaitTimes": "Waits since the start, in cumulative buckets from `le_10ms` to `count`.",
+    "ProcessingTimes": "The same for times from receive to delete.",
+}
+"""Attributes of a queue's bean, in the order of `Buckets`."""
+_BUCKET_NAMES = (*(f"le_{round(bound * 1_000)}ms" for bound in MESSAGE_TIME_BOUNDS), "count")
 
 
-def queue_bean(name: QueueName, facts: Facts) -> Bean:
+def queue_bean(name: QueueName, facts: Facts, buckets: Buckets) -> Bean:
     keys = {"type": "Queue", "name": name.name}
     if name.account not in ("", DEFAULT_ACCOUNT):
         keys["account"] = name.account
-    return Bean(keys, {one.name: one.read(facts) for one in QUEUE_ATTRIBUTES})
+    attributes: dict[str, Value | Mapping[str, int]] = {one.name: one.read(facts) for one in QUEUE_ATTRIBUTES}
+    for attribute, counts in zip(HISTOGRAMS, buckets, strict=False):
+        attributes[attribute] = dict(zip(_BUCKET_NAMES, accumulate(counts), strict=True))
+    return Bean(keys, attributes)
 
 
 def node_bean(share: Share, facts: Facts) -> Bean:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cqs import ids
 from cqs.cache.interface import Received
 from cqs.message import Message
 from cqs.metrics.depths import Depths
@@ -42,9 +43,11 @@ class MetricsListener:
         stats = self._by_uid.get(queue.uid) or self._queues.meet(queue)
         stats.received += len(received)
         for one in received:
-            if one.receive_count == 1:
-                stats.first_receives += 1
-                stats.waited_ms += one.received_ms - one.sent_ms
+            if one.receive_count > 1:
+                stats.redelivered += 1
+            elif (message := one.message) is not None:
+                arrived_ms = one.sent_ms if message.source_arn is None else ids.ms_of(one.address)
+                stats.waits.record(one.received_ms - (message.visible_ms or arrived_ms))
         if is_from_store:
             stats.from_store += len(received)
 

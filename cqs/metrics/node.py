@@ -32,6 +32,7 @@ from cqs.metrics.depths import Depths
 from cqs.metrics.histogram import Histogram
 from cqs.metrics.listener import MetricsListener
 from cqs.metrics.queues import PLACES, QueueStats, QueueTable
+from cqs.metrics.tenants import Ranking
 from cqs.metrics.timed import LayerTimes
 from cqs.metrics.timeseries import NODE_PEAKS, NODE_SUMS, QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.metrics.topics import TopicTable
@@ -73,6 +74,8 @@ class NodeMetrics:
         """The same, for strangers."""
         self.unserved = UnservedQueues()
         self.kept_copies: Mapping[TopicName, int] = {}
+        self.rankings: dict[int, Ranking] = {}
+        """The largest tenants, by the uid of their pool."""
         self.queues = QueueTable(places, patterns)
         self.depths = Depths()
         self.topics = TopicTable(places)
@@ -117,6 +120,11 @@ def hit_ratio(recent: Mapping[str, float]) -> float:
     """Cache hits as a share of receives, from the values of `Ring.recent`."""
     received = recent["received"]
     return 1.0 if not received else 1.0 - recent["from_store"] / received
+
+
+def compute_mean_s(recent: Mapping[str, float], total_ms: str, count: str) -> float:
+    """Returns a mean time from two fields of `Ring.recent`, or 0 if nothing was counted."""
+    return recent[total_ms] / recent[count] / 1_000 if recent.get(count) else 0.0
 
 
 def ring_of(stats: QueueStats, messages: int) -> Ring | None:

@@ -1,5 +1,5 @@
 """Writes the series of queues and topics in the exposition format, several times as fast as the library: there are some
-15,000, and the event loop waits for the same GIL.
+30,000, and the event loop waits for the same GIL.
 
 Everything is simple: queue names need no escaping, a queue's labels are formatted once per scrape, and the values are
 mostly small integers. `tests/protocol/test_metrics_text.py` parses the text with the library, has the library write it
@@ -23,7 +23,7 @@ _PLAIN_MAX = 1_000_000
 """Above this, Prometheus' own libraries write exponents."""
 _STANDARD_ONLY, _FIFO_ONLY = frozenset({d.QUEUE_NOISY}), frozenset({d.QUEUE_GROUPS, d.QUEUE_COUNTERS["deduplicated"]})
 _POOL_ONLY = frozenset({d.POOL_TENANTS, d.POOL_ZONES, d.POOL_PAUSED})
-_LES = (*(f"{float(1 << bits)}" for bits in d.SIZE_BITS), "+Inf")
+_LES = {one.name: (*map(str, one.bounds), "+Inf") for one in (d.MESSAGE_SIZE, d.MESSAGE_WAIT, d.MESSAGE_PROCESSING)}
 
 
 def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[str]:
@@ -37,7 +37,14 @@ def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[s
                 yield f"{name}{{{labels}}} {_number(getattr(stats, field))}\n"
     yield _head(d.MESSAGE_SIZE, is_openmetrics)
     for stats, labels in labelled:
-        yield from _sizes(stats, labels)
+        reached = list(accumulate(stats.sizes))
+        buckets = [reached[bits] for bits in (*d.SIZE_BITS, -1)]
+        yield _format_histogram(d.MESSAGE_SIZE.name, stats, labels, buckets, stats.size_total)
+    for field, metric in (("waits", d.MESSAGE_WAIT), ("processing", d.MESSAGE_PROCESSING)):
+        yield _head(metric, is_openmetrics)
+        for stats, labels in labelled:
+            times = getattr(stats, field)
+            yield _format_histogram(metric.name, stats, labels, list(accumulate(times.counts)), times.sum)
 
 
 def published(topics: Sequence[tuple[TopicName, TopicStats]], *, is_openmetrics: bool) -> Iterator[str]:
@@ -86,13 +93,11 @@ def _head(metric: d.Metric, is_openmetrics: bool) -> str:
     return f"# HELP {name} {metric.documentation}\n# TYPE {name} {metric.kind.value}\n"
 
 
-def _sizes(stats: QueueStats, labels: str) -> Iterator[str]:
-    name = d.MESSAGE_SIZE.name
-    reached = list(accumulate(stats.sizes))
-    account = f'account="{stats.account}"'
-    for bound, count in zip(_LES, [*(reached[bits] for bits in d.SIZE_BITS), reached[-1]], strict=True):
-        yield f'{name}_bucket{{{account},le="{bound}",queue="{stats.name}"}} {_number(count)}\n'
-    yield f"{name}_count{{{labels}}} {_number(reached[-1])}\n{name}_sum{{{labels}}} {_number(stats.size_total)}\n"
+def _format_histogram(name: str, stats: QueueStats, labels: str, reached: Sequence[int], total: float) -> str:
+    start, end = f'{name}_bucket{{account="{stats.account}",le="', f'",queue="{stats.name}"}} '
+    lines = [f"{start}{bound}{end}{_number(count)}\n" for bound, count in zip(_LES[name], reached, strict=True)]
+    lines.append(f"{name}_count{{{labels}}} {_number(reached[-1])}\n{name}_sum{{{labels}}} {_number(total)}\n")
+    return "".join(lines)
 
 
 def _applies(metric: d.Metric, depth: Depth) -> bool:

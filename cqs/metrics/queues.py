@@ -16,7 +16,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from cqs.metrics.declarations import QUEUE_COUNTERS
-from cqs.metrics.histogram import CallTimes
+from cqs.metrics.histogram import CallTimes, MessageTimes
 from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue, QueueName
 
@@ -29,9 +29,9 @@ class QueueStats:
 
     __slots__ = (
         "account", "arrived", "bodies_from_store", "dead_lettered", "deduplicated", "delete_times", "deleted",
-        "empty_receives", "expired", "first_receives", "from_store", "given_back", "gone_ms", "hidden", "is_fifo",
-        "name", "purges", "receive_times", "received", "redriven", "revealed", "ring", "send_times", "sent",
-        "size_total", "sizes", "waited_ms",
+        "empty_receives", "expired", "from_store", "given_back", "gone_ms", "hidden", "is_fifo", "name", "processing",
+        "purges", "receive_times", "received", "redelivered", "redriven", "revealed", "ring", "send_times", "sent",
+        "size_total", "sizes", "waits",
     )  # fmt: skip
 
     def __init__(self, account: str, name: str) -> None:
@@ -42,23 +42,39 @@ class QueueStats:
         """When the queue was found to be deleted; 0 = it exists."""
         self.ring: Ring | None = None
         """Created when the queue has traffic or messages."""
-        self.sent = self.received = self.deleted = self.empty_receives = self.deduplicated = 0
+        self.sent = self.received = self.deleted = self.empty_receives = self.deduplicated = self.redelivered = 0
         self.from_store = self.bodies_from_store = self.given_back = self.hidden = self.revealed = 0
         self.expired = self.dead_lettered = self.redriven = self.arrived = self.purges = 0
-        self.first_receives = self.waited_ms = 0
-        """Number of messages received for the first time, and the sum of their ages at that time."""
+        self.waits, self.processing = MessageTimes(), MessageTimes()
+        """The times until the first receive, and from a receive to its delete."""
         self.sizes = [0] * SIZE_SLOTS
         self.size_total = 0
         self.send_times, self.receive_times, self.delete_times = CallTimes(), CallTimes(), CallTimes()
         """Durations of successful calls, a batch being one call: from when the queue is resolved to when the answer is
         known. Receives: only those that found messages, from the look that did, so without the wait before it."""
 
+    @property
+    def first_receives(self) -> int:
+        return self.waits.count
+
+    @property
+    def waited_ms(self) -> int:
+        return self.waits.total
+
+    @property
+    def processed(self) -> int:
+        return self.processing.count
+
+    @property
+    def processed_ms(self) -> int:
+        return self.processing.total
+
     def add(self, other: QueueStats) -> None:
         """Adds the other one's counts."""
         for field in QUEUE_COUNTERS:
             setattr(self, field, getattr(self, field) + getattr(other, field))
-        self.first_receives += other.first_receives
-        self.waited_ms += other.waited_ms
+        self.waits.add(other.waits)
+        self.processing.add(other.processing)
         self.sizes = [mine + theirs for mine, theirs in zip(self.sizes, other.sizes, strict=True)]
         self.size_total += other.size_total
 

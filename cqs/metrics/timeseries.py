@@ -3,8 +3,8 @@
     every 5 s for 10 min      every minute for 6 h      every 30 min for 7 days
     ├──┼──┼──┼──┤ 120         ├────┼────┼────┤ 360      ├───────┼───────┤ 336
 
-A ring holds some sums (messages sent in the period) and some peaks (backlog) as 32-bit floats: 816 points of eighteen
-fields are 58,752 bytes per queue, whatever its activity. A period without a sample is empty (NaN), not zero.
+A ring holds some sums (messages sent in the period) and some peaks (backlog) as 32-bit floats: 816 points of 23
+fields are 75,072 bytes per queue, whatever its activity. A period without a sample is empty (NaN), not zero.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ RANGES = {"5m": 300, "10m": 600, "1h": 3_600, "6h": 21_600, "1d": 86_400, "7d": 
 
 QUEUE_SUMS = (
     "sent", "received", "deleted", "empty_receives", "from_store", "dead_lettered", "first_receives", "waited_ms",
+    "redelivered", "processed", "processed_ms",
 )  # fmt: skip
 NODE_SUMS = (*QUEUE_SUMS, "calls", "errors")
 DEPTHS = ("visible", "in_flight", "delayed", "oldest_s")
@@ -31,7 +32,7 @@ QUEUE_TIMES = (
 )  # fmt: skip
 """Time within which half, and 99 %, of the calls of the last SAMPLE_S were done; 0 = there were none. A longer period
 has the maximum."""
-QUEUE_PEAKS = (*DEPTHS, *QUEUE_TIMES)
+QUEUE_PEAKS = (*DEPTHS, *QUEUE_TIMES, "longest_wait_s", "longest_processing_s")
 NODE_PEAKS = (*DEPTHS, "waiting", "send_half_ms", "send_most_ms", "cache_most_ms", "store_most_ms")
 
 

@@ -20,6 +20,8 @@ from cqs.metrics.node import NodeMetrics
 from cqs.metrics.timeseries import NODE_SUMS
 
 Recent = dict[str, float]
+Buckets = list[list[int]]
+"""The counts of a queue's waits, and those of its processing times."""
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,6 +34,8 @@ class Share(msgspec.Struct, frozen=True, kw_only=True):
     waiting_in_all: int
     calls: dict[str, int]
     failed: dict[str, int]
+    buckets: dict[str, Buckets] = {}
+    """The histograms of each queue since the worker's start, by account and name."""
 
 
 def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int) -> Share:
@@ -49,6 +53,7 @@ def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all
         waiting_in_all=waiting_in_all,
         calls={action: stats.ok + failed[action] for action, stats in calls.items()},
         failed=failed,
+        buckets={queue_key(one.account, one.name): [one.waits.counts, one.processing.counts] for one in metrics.queues},
     )
 
 
@@ -63,16 +68,25 @@ def together(shares: Iterable[Share]) -> Share:
     waiting: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     failed: Counter[str] = Counter()
+    buckets: dict[str, Buckets] = {}
     in_all = 0
     for share in shares:
         _add(node, share.node)
         for name, recent in share.queues.items():
             _add(queues.setdefault(name, {}), recent)
+        for name, counts in share.buckets.items():
+            buckets[name] = list(map(_add_counts, buckets[name], counts)) if name in buckets else counts
         waiting.update(share.waiting)
         calls.update(share.calls)
         failed.update(share.failed)
         in_all += share.waiting_in_all
-    return Share(node=node, queues=queues, waiting=waiting, waiting_in_all=in_all, calls=calls, failed=failed)
+    return Share(
+        node=node, queues=queues, waiting=waiting, waiting_in_all=in_all, calls=calls, failed=failed, buckets=buckets
+    )
+
+
+def _add_counts(mine: list[int], theirs: list[int]) -> list[int]:
+    return list(map(sum, zip(mine, theirs, strict=True)))
 
 
 def _add(into: Recent, recent: Mapping[str, float]) -> None:

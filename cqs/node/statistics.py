@@ -30,13 +30,13 @@ from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sig
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.metrics import declarations as d
-from cqs.metrics import histogram
+from cqs.metrics import histogram, tenants
 from cqs.metrics.depths import Depth, age_s
 from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
 from cqs.metrics.snapshot import Snapshot
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
-from cqs.node import kept_counts, stalls
+from cqs.node import kept_counts, largest_tenants, stalls
 from cqs.queue import Queue, QueueName
 from cqs.service.counts import add_counts
 from cqs.service.engine import Engine
@@ -74,10 +74,11 @@ def compute_totals(engine: Engine) -> Totals:
 
 async def run(engine: Engine) -> None:
     """Runs for ever: takes a sample every SAMPLE_S, the first one at once. In between, it measures the event loop's
-    lag, looks for stalled queues and counts kept copies."""
+    lag, looks for stalled queues, counts kept copies and ranks tenants."""
     async with asyncio.TaskGroup() as group:
         for loop in (_measure_lag, stalls.run, kept_counts.run):
             group.create_task(loop(engine))
+        group.create_task(largest_tenants.run(engine, lambda: _reports_depths(engine)))
         sampler, spread_s = Sampler(engine), 0.0
         while True:
             await sampler.sample(spread_s)
@@ -160,6 +161,7 @@ class Sampler:
             if ring is not None:
                 counts = depth.counts if depth is not None else Counts()
                 peaks = [*_peaks(counts, now_ms), *stats.look_at_times()]
+                peaks += stats.waits.take_longest_s(), stats.processing.take_longest_s()
                 _add(ring, now_ms, [getattr(stats, field) for field in QUEUE_SUMS], peaks)
 
     def _latencies(self) -> list[float]:
@@ -278,7 +280,7 @@ def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
 
 async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     """The part of a scrape that runs in the event loop: queues with series are counted now, the others as last
-    sampled. `is_public`: it is for a stranger (`cqs.util.disclosure`)."""
+    sampled. `is_public`: it is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
     metrics = engine.metrics
     is_leader = metrics.is_leader()
     depths = await admitted_depths(engine) if _reports_depths(engine) else None
@@ -306,6 +308,7 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     }
     if depths is not None:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
+        gauges |= tenants.build_gauges(depths, {} if is_public else metrics.rankings, now_ms)
     return Snapshot(now_ms=now_ms, depths=depths, watched=reported, gauges=gauges, topics=metrics.topics.list_all())
 
 

@@ -67,6 +67,7 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
     writes: dict[int, tuple[Queue, list[int]]] = {}
+    accepted: dict[int, dict[int, Receipt]] = {}
     for number, (queue, handles, receipts) in enumerate(parts):
         errors: Errors = [None] * len(handles)
         leased: dict[int, Receipt] = {}
@@ -87,10 +88,11 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
         results.append(errors)
         if leased:
             writes[number] = queue, [one.address for one in leased.values()]
+            accepted[number] = leased
     if not writes:
         return results
     currents = await engine.coherence.write_path.delete_all(list(writes.values()))
-    took_ns = perf_counter_ns() - started_ns
+    took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
     for number, current in zip(writes, currents, strict=True):
         queue, handles, receipts = parts[number]
         if isinstance(current, CqsError):
@@ -98,7 +100,10 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
         elif current is not queue and current.storage_id != queue.storage_id:  # purged meanwhile
             (results[number],) = await delete_all(engine, [(current, handles, receipts)])
         else:
-            engine.metrics.queues.meet(queue).delete_times.observe(took_ns)
+            stats = engine.metrics.queues.meet(queue)
+            stats.delete_times.observe(took_ns)
+            for receipt in accepted[number].values():
+                stats.processing.record(now_ms - receipt.received_ms)
     return results
 
 

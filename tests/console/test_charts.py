@@ -10,6 +10,7 @@ import pytest
 
 from cqs.metrics.node import NodeMetrics
 from cqs.node.statistics import Sampler
+from cqs.service.delete import delete
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
 from tests.protocol.measured import measured_bench
@@ -44,6 +45,23 @@ async def test_the_wait_until_a_first_receive_is_a_mean_over_messages(desk: Desk
 
     assert await newest(desk, f"/q/{ACCOUNT}/orders/chart?kind=wait") == {"on average": 2.0}
     assert await newest(desk, f"/q/{ACCOUNT}/orders/chart?kind=hits") == {"from the cache": 100.0}
+
+
+async def test_the_queue_page_shows_how_long_messages_took(desk: Desk) -> None:
+    bench, queue = desk.bench, await desk.bench.create("orders")
+    await bench.send(queue, "one")
+    bench.clock.advance_ms(26 * 3_600_000)
+    await bench.receive(queue, visibility_ms=0)
+    (again,) = await bench.receive(queue)
+    bench.clock.advance_ms(700)
+    await delete(bench.engine, queue, again.handle)
+    await Sampler(bench.engine).sample()
+
+    text = " ".join(re.sub("<[^>]+>", " ", (await desk.get(f"/q/{ACCOUNT}/orders")).text).split())
+
+    assert "Send to first receive 1 d 2 h on average, 1 d 2 h at most" in text
+    assert "Receive to delete 700 ms on average, 700 ms at most Redeliveries 1 of 2 received" in text
+    assert "250 ms to 1 s 0 1 over 1 d 1 0" in text
 
 
 async def test_nothing_received_is_no_ratio(desk: Desk) -> None:

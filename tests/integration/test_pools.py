@@ -13,6 +13,7 @@ from tests import launcher
 from tests.compat.pool_sample import check_pool, connect, read_pool, write_pool
 from tests.compat.server import ACCOUNT, KEY, ROOT, Server, create_keyspace, wait_until
 from tests.needs import needs
+from tests.protocol.measured import samples_of
 from tests.redis_server import RedisProcess
 
 pytestmark = pytest.mark.slow
@@ -113,3 +114,25 @@ def test_pool_of_two_nodes_survives_a_flushed_and_a_killed_redis(tmp_path, cassa
                 wait_until(lambda: read_pool(reader, pool) == expected["state"])  # noqa: B023
                 lose()
                 check_pool(reader, pool, expected)
+
+
+@pytest.mark.extended
+@needs("redis-server")
+def test_a_server_exports_its_largest_tenants_only_while_redis_can_list_them(tmp_path):
+    complete = 'cqs_pool_tenant_ranking_complete{queue="jobs"}'
+    with RedisProcess() as cache, Server(tmp_path, {"redis": cache.url}) as server:
+
+        def scrape():
+            found = samples_of(server.request("GET", "/metrics").text)
+            return {name: value for name, value in found.items() if name.startswith("cqs_pool_tenant_")}
+
+        sqs = connect(server)
+        url = sqs.create_queue(QueueName="jobs", tags=POOL)["QueueUrl"]
+        for number in range(110):
+            fill(sqs, url, f"a{number}", 10)
+        fill(sqs, url, "zebra", 50)
+        wait_until(lambda: scrape().get('cqs_pool_tenant_messages_visible{queue="jobs",tenant="zebra"}') == 50)
+        assert (len(scrape()), scrape()[complete]) == (21, 1)
+
+        cache.stop()
+        wait_until(lambda: scrape() == {complete: 0})

@@ -111,6 +111,7 @@ async def test_only_pools_have_pool_series_and_their_number_does_not_grow_with_t
 
     assert few.keys() == many.keys()
     assert {name: value for name, value in many.items() if name.startswith("cqs_pool_")} == {
+        'cqs_pool_tenant_ranking_complete{queue="jobs"}': 0,
         'cqs_pool_ready_tenants{queue="jobs"}': 3_000,
         'cqs_pool_ready_zones{queue="jobs"}': 6_000,
         'cqs_pool_paused_tenants{queue="jobs"}': 1,

@@ -121,7 +121,7 @@ class _Pages:
                 waiting=whole.waiting.get(key, 0),
                 now_ms=now_ms,
             )
-            yield queue_bean(depth.name, facts)
+            yield queue_bean(depth.name, facts, whole.buckets.get(key, []))
 
 
 def _check_origins(origins: Origins) -> Middleware:

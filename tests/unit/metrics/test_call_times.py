@@ -103,7 +103,7 @@ def test_what_was_looked_at_is_forgotten() -> None:
 def test_a_charted_queue_takes_the_bytes_that_are_documented() -> None:
     stats = QueueStats("1", "orders")
 
-    assert Ring(QUEUE_SUMS, QUEUE_PEAKS).size_bytes == 58_752
+    assert Ring(QUEUE_SUMS, QUEUE_PEAKS).size_bytes == 75_072
     assert sum(one.size_bytes for one in (stats.send_times, stats.receive_times, stats.delete_times)) == 1_920
     assert len(stats.look_at_times()) == len(QUEUE_TIMES)
 
