@@ -39,8 +39,10 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     in_flight: int = 0
     delayed: int = 0
     oldest_ms: int | None = None
-    """Sent time of the oldest ready message; None when there is none. As in SQS, messages received RECEIVES_BEFORE_BACK
-    times or more do not count, nor do in-flight and delayed ones."""
+    """Sent time of the oldest message that is ready or in flight; None when there is none. A cache keeps no order by
+    age, so unless `Sight.is_age_exact` it only has a sample, which `cqs.node.ages` completes from the store."""
+    head_ms: int | None = None
+    """Sent time of roughly the ready message that has waited longest."""
     groups_in_flight: int = 0
     noisy_groups: int = 0
     ready_tenants: int = 0
@@ -268,6 +270,12 @@ class Sight(msgspec.Struct, frozen=True):
         is_uncounted = self.window is not None and self.window.overflow.notes.count_after_ms is not None
         return self.state.residency is Residency.READY and not is_uncounted
 
+    @property
+    def is_age_exact(self) -> bool:
+        """Whether `counts.oldest_ms` takes all the counted messages into account."""
+        aging = self.counts.ready + self.counts.in_flight
+        return self.window is None and (not aging or aging + self.counts.delayed <= AGE_SAMPLE)
+
     def with_overflow(self, overflow: Overflow, capacity: int | None, grouped: int) -> Sight:
         window = Window(self.counts, overflow, capacity, grouped)
         counts = window.add_overflow() if self.state.residency is Residency.READY else self.counts
@@ -426,6 +434,8 @@ class QueueCache(Protocol):
 
 CONTENT_BYTES_MAX = 16_384
 """Larger messages stay out of Redis, so that the number of messages also bounds a script's bytes."""
+AGE_SAMPLE = 64
+"""About how many of a shard's messages a count looks at for the oldest."""
 REOFFERED_MAX = 2_000
 RESERVATION_MS = 300_000
 SAMPLED_ZONES_MAX = 16

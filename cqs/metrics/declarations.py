@@ -164,7 +164,7 @@ QUEUE_DELAYED = _depth(
 )
 QUEUE_OLDEST = _depth(
     "oldest_message_age_seconds",
-    "Age of the oldest message that is visible or in flight, however often it was received. 0 = none.",
+    "Age of the oldest visible or in-flight message, however often it was received. 0 = none.",
     "ApproximateAgeOfOldestMessage",
 )
 QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue; older messages are deleted.")

@@ -53,6 +53,8 @@ class Depths:
         self._by_uid: dict[int, Depth] = {}
         self._held: dict[int, Depth] = {}
         """Queues that hold messages."""
+        self.stored_oldest_ms: dict[int, int] = {}
+        """By storage id, the sent time of the oldest message that `cqs.node.ages` has found in the store."""
         self.sampled_ms = 0
         """When the last pass over the queues ended; 0 = none has ended yet."""
 
@@ -90,6 +92,7 @@ class Depths:
             in_flight=sum(one.in_flight for one in counted),
             delayed=sum(one.delayed for one in counted),
             oldest_ms=min((one.oldest_ms for one in counted if one.oldest_ms is not None), default=None),
+            head_ms=min((one.head_ms for one in counted if one.head_ms is not None), default=None),
             groups_in_flight=sum(one.groups_in_flight for one in counted),
             noisy_groups=sum(one.noisy_groups for one in counted),
         )

@@ -87,8 +87,8 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("RecentNumberOfEmptyReceives", "Receives that returned no message.", _recent("empty_receives"), True),
     Attribute("NumberOfMessagesDeleted", "Messages deleted.", _recent("deleted"), True),
     Attribute("QueueDepth", "The same as MessagesInQueue.", _messages, True),
-    Attribute("OldestAvailableMessageTS", "When the message of OldestMessageAge was sent, Unix time in ms; 0 = none.",
-              lambda facts: facts.counts.oldest_ms or 0, True),
+    Attribute("OldestAvailableMessageTS", "When the oldest visible message was sent, Unix time in ms; 0 = none.",
+              lambda facts: facts.counts.head_ms or 0, True),
     Attribute("NumberOfLongPollReceivesForQueue", "Long polls waiting on this node.",
               lambda facts: facts.waiting, True),
 )  # fmt: skip

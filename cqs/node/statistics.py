@@ -19,6 +19,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import islice
 from operator import length_hint
 from typing import NamedTuple
@@ -37,8 +38,9 @@ from cqs.metrics.queues import OTHER
 from cqs.metrics.snapshot import Snapshot
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.node import kept_counts, largest_tenants, stalls
+from cqs.node.ages import AgeFinder
 from cqs.queue import Queue, QueueName
-from cqs.service.counts import add_counts
+from cqs.service.counts import add_counts, complete_age
 from cqs.service.engine import Engine
 from cqs.service.shards import status as shard_status
 from cqs.sharding.server_list import ServerState
@@ -74,11 +76,12 @@ def compute_totals(engine: Engine) -> Totals:
 
 async def run(engine: Engine) -> None:
     """Runs for ever: takes a sample every SAMPLE_S, the first one at once. In between, it measures the event loop's
-    lag, looks for stalled queues, counts kept copies and ranks tenants."""
+    lag, looks for stalled queues and old messages, counts kept copies and ranks tenants."""
     async with asyncio.TaskGroup() as group:
         for loop in (_measure_lag, stalls.run, kept_counts.run):
             group.create_task(loop(engine))
         group.create_task(largest_tenants.run(engine, lambda: _reports_depths(engine)))
+        group.create_task(AgeFinder(engine, partial(depth_of, engine)).run())
         sampler, spread_s = Sampler(engine), 0.0
         while True:
             await sampler.sample(spread_s)
@@ -104,7 +107,7 @@ class Sampler:
 
     async def sample(self, spread_s: float = 0.0) -> None:
         """One pass; `spread_s`: the time over which counting is spread. If the cache is unavailable, depths keep their
-        last values."""
+        last values, which `cqs.node.ages` corrects."""
         engine, metrics = self._engine, self._engine.metrics
         uids = engine.registry.uids
         await self._count(spread_s)
@@ -244,9 +247,8 @@ async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[
                 coherence.epochs.record(shard_of(shard), sight.state.epoch)
             coherence.activity.record(shard, sight)
     coherence.filler.start_lost(lost)
-    return {shard.storage_id: sight and _mark_uncounted(sight) for shard, sight in seen}, {
-        one.storage_id for one in lost
-    }
+    sights = {shard.storage_id: sight and _mark_uncounted(complete_age(engine, shard, sight)) for shard, sight in seen}
+    return sights, {one.storage_id for one in lost}
 
 
 def _mark_uncounted(sight: Sight) -> Sight:

@@ -12,10 +12,12 @@ here are filled, since a fill moves a home.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from cqs.cache.interface import Counts, Residency, Sight, State
+from msgspec.structs import replace
+
+from cqs.cache.interface import Counts, Entry, Residency, Sight, State
 from cqs.coherence.loading.fill import LOAD_S_MAX, POLL_S
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
@@ -26,7 +28,7 @@ FILL_WAITS_MS = (2, 5, 10, 20, 50, 100, 200, 400, 600, 600)
 """A count looks again after each of these, until its shard is filled."""
 STORED_MAX = 20_000
 """How many messages of a shard one call counts in the store."""
-_SUMMED = [name for name in Counts.__struct_fields__ if name != "oldest_ms"]
+_SUMMED = [name for name in Counts.__struct_fields__ if name not in ("oldest_ms", "head_ms")]
 
 
 async def count(engine: Engine, queue: Queue) -> Counts:
@@ -69,19 +71,44 @@ async def _count_stored(engine: Engine, queue: Queue, snapshot: Sight) -> Counts
     too_many = f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
     if snapshot.counts.ready > STORED_MAX:
         raise CacheUnavailable(too_many)
-    found, scanned, oldest_ms = Counter[State](), 0, engine.clock.now_ms() - queue.settings.retention_ms
+    found, scanned, oldest_ms = Counts(), 0, engine.clock.now_ms() - queue.settings.retention_ms
     async for page in engine.coherence.entries.scan(queue):
-        found.update(entry.state for entry in page if entry.sent_ms > oldest_ms)
+        found = add_counts([found, count_entries([entry for entry in page if entry.sent_ms > oldest_ms])])
         scanned += len(page)
         if scanned > STORED_MAX:
             raise CacheUnavailable(too_many)
-    return Counts(ready=found[State.READY], in_flight=found[State.IN_FLIGHT], delayed=found[State.DELAYED])
+    return found
+
+
+def count_entries(entries: Sequence[Entry]) -> Counts:
+    """Counts messages that were read from the store."""
+    states = Counter(one.state for one in entries)
+    return Counts(
+        ready=states[State.READY],
+        in_flight=states[State.IN_FLIGHT],
+        delayed=states[State.DELAYED],
+        oldest_ms=_find_earliest(one.sent_ms for one in entries if one.state is not State.DELAYED),
+        head_ms=_find_earliest(one.sent_ms for one in entries if one.state is State.READY),
+    )
 
 
 def add_counts(shards: Sequence[Counts]) -> Counts:
     """The counts of a queue, from those of its shards."""
     sums = {name: sum(getattr(one, name) for one in shards) for name in _SUMMED}
-    return Counts(**sums, oldest_ms=min((one.oldest_ms for one in shards if one.oldest_ms is not None), default=None))
+    oldest_ms = _find_earliest(one.oldest_ms for one in shards)
+    return Counts(**sums, oldest_ms=oldest_ms, head_ms=_find_earliest(one.head_ms for one in shards))
+
+
+def complete_age(engine: Engine, shard: Queue, sight: Sight) -> Sight:
+    """Returns the snapshot with the age that the store gave (`cqs.node.ages`), if the cache only has a sample."""
+    stored_ms = engine.metrics.depths.stored_oldest_ms.get(shard.storage_id)
+    if stored_ms is None or sight.is_age_exact:
+        return sight
+    return replace(sight, counts=replace(sight.counts, oldest_ms=_find_earliest([stored_ms, sight.counts.oldest_ms])))
+
+
+def _find_earliest(times_ms: Iterable[int | None]) -> int | None:
+    return min((one for one in times_ms if one is not None), default=None)
 
 
 async def fill(engine: Engine, queues: Sequence[Queue]) -> None:
@@ -135,7 +162,7 @@ def _may_hold(engine: Engine, queue: Queue, snapshot: Sight) -> bool:
 
 async def _take_snapshots(engine: Engine, queues: Sequence[Queue]) -> list[Sight]:
     snapshots = await engine.coherence.idle.survey([shard_of(queue) for queue in queues])
-    found = [snapshot for snapshot in snapshots if snapshot is not None]
+    found = [complete_age(engine, queue, one) for queue, one in zip(queues, snapshots, strict=True) if one is not None]
     if len(found) < len(queues):
         raise CacheUnavailable("One of the cache servers does not answer.")
     return found

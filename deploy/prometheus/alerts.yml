@@ -332,8 +332,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The oldest message of {{ $labels.queue }} has waited for over an hour"
-          description: "Consumers do not keep up, or are gone. Adjust the limit to your needs."
+          summary: "The oldest message of {{ $labels.queue }} is over an hour old"
+          description: "Consumers fail, hang, do not keep up, or are gone. Adjust the limit to your needs."
           runbook: docs/guides/alerts.md#cqsoldestmessageold
       - alert: CqsBacklogGrows
         expr: >-

@@ -45,8 +45,9 @@ class Prometheus:
 
 
 @contextmanager
-def prometheus(folder: Path, endpoint: str) -> Iterator[Prometheus]:
-    """The shipped configuration with another target and a shorter interval; for HTTPS, with its lines for TLS."""
+def prometheus(folder: Path, endpoint: str, *, is_hurried: bool = False) -> Iterator[Prometheus]:
+    """The shipped configuration with another target and a shorter interval; for HTTPS, with its lines for TLS.
+    If `is_hurried`, alerts are pending for two seconds only."""
     config = (FOLDER / "prometheus.yml").read_text()
     assert "127.0.0.1:9324" in config
     scheme, _, target = endpoint.partition("://")
@@ -54,7 +55,8 @@ def prometheus(folder: Path, endpoint: str) -> Iterator[Prometheus]:
     if scheme == "https":
         config = re.sub(r"# (?= *\w+:)", "", config).replace("cqs.example.com", "localhost")
     (folder / "prometheus.yml").write_text(config)
-    (folder / "alerts.yml").write_text((FOLDER / "alerts.yml").read_text())
+    alerts = (FOLDER / "alerts.yml").read_text()
+    (folder / "alerts.yml").write_text(re.sub(r"\bfor: \d+m", "for: 2s", alerts) if is_hurried else alerts)
     (port,) = free_ports(["127.0.0.1"], 1)
     process = subprocess.Popen(
         [
@@ -110,6 +112,41 @@ def test_prometheus_scrapes_a_server_with_tls(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_bytes((tmp_path / "cert.pem").read_bytes())
     with serving("--in-memory", *tls_flags(tmp_path)) as server, prometheus(tmp_path, server.endpoint) as prom:
         eventually(lambda: prom.values("cqs_build_info") == {"": 1}, explain=lambda: prom.ask("targets"))
+
+
+@pytest.mark.extended
+@needs("prometheus")
+def test_the_alerts_on_age_fire_for_failing_and_held_messages(tmp_path: Path) -> None:
+    with serving("--testing") as server:
+
+        def create(name: str, **attributes: str) -> str:
+            attributes["MessageRetentionPeriod"] = "8000"
+            return server.call("CreateQueue", QueueName=name, Attributes=attributes)["QueueUrl"]
+
+        def hold(url: str) -> str:
+            return server.call("ReceiveMessage", QueueUrl=url, VisibilityTimeout=36_000)["Messages"][0]["ReceiptHandle"]
+
+        def send(url: str, count: int, **more: str) -> None:
+            for _ in range(count):
+                server.call("SendMessage", QueueUrl=url, MessageBody="job", **more)
+
+        failing, held, head = create("failing"), create("held"), create("head.fifo", FifoQueue="true")
+        send(failing, 32)
+        send(head, 1, MessageGroupId="g", MessageDeduplicationId="1")
+        for url, count in [(failing, 32), (head, 1)] * 3:
+            for handle in [hold(url) for _ in range(count)]:
+                server.call("ChangeMessageVisibility", QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=0)
+        send(failing, 20)
+        send(held, 1)
+        hold(held)
+        urlopen(f"{server.endpoint}/_cqs/advance?seconds=7200", data=b"", timeout=60).close()
+        send(create("healthy"), 1)
+
+        with prometheus(tmp_path, server.endpoint, is_hurried=True) as prom:
+            firing = partial(prom.values, 'count by (queue) (ALERTS{alertname=~"CqsOldest.*",alertstate="firing"})')
+            eventually(lambda: firing() == {"failing": 2, "held": 2, "head.fifo": 2}, explain=firing)
+            server.call("PurgeQueue", QueueUrl=held)
+            eventually(lambda: firing() == {"failing": 2, "head.fifo": 2}, explain=firing)
 
 
 FACTS = {

@@ -6,8 +6,10 @@ import asyncio
 import random
 from collections.abc import Iterator
 from copy import copy
+from math import inf
 from typing import ClassVar
 
+import msgspec
 import pytest
 import redis
 from hypothesis import HealthCheck, settings
@@ -253,6 +255,9 @@ class TwinMachine(RuleBasedStateMachine):
     def same_numbers(self) -> None:
         sights = [sight for (sight,) in self.twins.ask(lambda cache: cache.survey([self.shard])) if sight]
         (one, none), (two, also_none) = [(sight.counts, sight.stranded) for sight in sights]
+        if not sights[0].is_age_exact:  # Each has its own sample, which includes the head.
+            assert all(each.head_ms is None or (each.oldest_ms or inf) <= each.head_ms for each in (one, two))
+            one = msgspec.structs.replace(one, oldest_ms=two.oldest_ms)
         assert (one, none, also_none) == (two, 0, 0)
 
     def same_work(self) -> None:

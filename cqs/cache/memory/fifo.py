@@ -25,7 +25,6 @@ from operator import attrgetter
 from sortedcontainers import SortedKeyList
 
 from cqs.cache.interface import Entry, State
-from cqs.cache.memory.order import first_waiting
 
 _USED_UP_MIN = 32
 
@@ -216,9 +215,6 @@ class FifoReadyQueue:
 
     def head(self) -> Entry | None:
         return self._ages[0] if self._ages else None
-
-    def oldest(self) -> Entry | None:
-        return first_waiting(self._ages)
 
     def noisy_groups(self, now_ms: int) -> int:
         return 0

@@ -10,13 +10,10 @@ message:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from itertools import islice
+from collections.abc import Sequence
 from typing import Protocol
 
-from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, State
-
-OLDEST_LOOKS_MAX = 32
+from cqs.cache.interface import Entry
 
 
 class ReadyQueue(Protocol):
@@ -68,17 +65,5 @@ class ReadyQueue(Protocol):
     def head(self) -> Entry | None:
         """Roughly the ready message that expires next: the one that has waited longest."""
 
-    def oldest(self) -> Entry | None:
-        """Roughly the longest waiting message of those received fewer than RECEIVES_BEFORE_BACK times."""
-
     def noisy_groups(self, now_ms: int) -> int:
         """Number of tenants that are noisy now, of those seen by takes; 0 on a FIFO shard."""
-
-
-def first_waiting(entries: Iterable[Entry]) -> Entry | None:
-    """The first message that counts for the age of the oldest message (SQS leaves out messages received again and
-    again); looks at no more than OLDEST_LOOKS_MAX."""
-    for entry in islice(entries, OLDEST_LOOKS_MAX):
-        if entry.state is State.READY and entry.receive_count < RECEIVES_BEFORE_BACK:
-            return entry
-    return None

@@ -10,13 +10,14 @@ import asyncio
 from collections.abc import Mapping, Sequence, Set
 from copy import copy
 from heapq import nsmallest
-from itertools import chain
+from itertools import chain, islice
 
 from msgspec.structs import replace
 
 from cqs import ids
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
+    AGE_SAMPLE,
     DEAD_BATCH_MAX,
     DEAD_LEASE_MS,
     REVEALED_MAX,
@@ -353,12 +354,14 @@ class MemoryShard:
 
     def counts(self, now_ms: int) -> Counts:
         ledger = self._ledger
-        oldest = ledger.order.oldest()
+        head = ledger.order.head()
+        sample = chain((head, ledger.due.first()), islice(ledger.entries.values(), AGE_SAMPLE))
         return Counts(
             ready=ledger.ready,
             in_flight=ledger.in_flight,
             delayed=ledger.delayed,
-            oldest_ms=None if oldest is None else oldest.sent_ms,
+            oldest_ms=min((one.sent_ms for one in sample if one and one.state is not State.DELAYED), default=None),
+            head_ms=None if head is None else head.sent_ms,
             groups_in_flight=ledger.order.groups_in_flight,
             noisy_groups=ledger.order.noisy_groups(now_ms),
         )

@@ -12,11 +12,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
-from itertools import chain
 
 from cqs.cache.interface import Entry, State
 from cqs.cache.memory.fairness import Tenants
-from cqs.cache.memory.order import first_waiting
 
 PARKED_PER_TAKE_MAX = 1_000
 _SLACK = 64
@@ -111,10 +109,6 @@ class StandardReadyQueue:
             if parked is not None and (head is None or parked.sent_ms < head.sent_ms):
                 return parked
         return head
-
-    def oldest(self) -> Entry | None:
-        first = self.head()
-        return None if first is None else first_waiting(chain((first,), self._main))
 
     def noisy_groups(self, now_ms: int) -> int:
         return 0 if self._tenants is None else self._tenants.noisy_count(now_ms)

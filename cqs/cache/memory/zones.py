@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from cqs.cache.interface import SAMPLED_ZONES_MAX, Backlog, Entry, State
-from cqs.cache.memory.order import OLDEST_LOOKS_MAX, first_waiting
 from cqs.cache.memory.pointers import Pointers
 from cqs.cache.memory.sorted_set import Deadlines, SortedSet
 from cqs.cache.paths import END, cut_tenant, cut_zone, decode_name, encode_key, encode_zone
@@ -118,9 +117,6 @@ class PoolReadyQueue:
     def head(self) -> Entry | None:
         item = self._ages.first()
         return None if item is None else self._find(item)
-
-    def oldest(self) -> Entry | None:
-        return first_waiting(map(self._find, self._ages.page(b"", b"", OLDEST_LOOKS_MAX)))
 
     def noisy_groups(self, now_ms: int) -> int:
         return 0

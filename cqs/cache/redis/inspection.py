@@ -37,7 +37,9 @@ async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | N
 def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
     if not words:
         return _ABSENT
-    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing, tenants, zones, *overflow = words
+    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, head, standing, tenants, zones, *overflow = (
+        words
+    )
     is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
     sight = Sight(
         ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
@@ -46,6 +48,7 @@ def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
             in_flight=cast(int, in_flight),
             delayed=cast(int, delayed),
             oldest_ms=int(oldest) if oldest else None,
+            head_ms=int(head) if head else None,
             groups_in_flight=cast(int, groups),
             noisy_groups=cast(int, noisy),
             ready_tenants=cast(int, tenants),

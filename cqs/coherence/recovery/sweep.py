@@ -90,7 +90,7 @@ class _Backlog:
         old, new = self.snapshot.counts, snapshot.counts
         return (
             (self.snapshot.state, self.incarnations) == (snapshot.state, incarnations)
-            and (old.oldest_ms, old.in_flight) == (new.oldest_ms, new.in_flight)
+            and (old.head_ms, old.in_flight) == (new.head_ms, new.in_flight)
             and old.ready + old.delayed <= new.ready + new.delayed
         )
 

@@ -174,7 +174,7 @@ async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
     if len(shards) == 1:
         return shards
     sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
-    sent_ms = [(one.counts.oldest_ms or 0) if one and one.counts.ready else math.inf for one in sights]
+    sent_ms = [(one.counts.head_ms or 0) if one and one.counts.ready else math.inf for one in sights]
     return sorted(shards, key=lambda shard: sent_ms[shard.shard])
 
 

@@ -43,7 +43,7 @@ class FifoRules:
 
         assert of(await fifo.take(visibility_ms=0)) == [3]
 
-        assert fifo.is_near((await fifo.counts()).oldest_ms, fifo.now_ms() - age_ms)
+        assert fifo.is_near((await fifo.counts()).head_ms, fifo.now_ms() - age_ms)
         assert (await fifo.cache.reveal(fifo.shard, age_ms // 2, 10)).expired == [2]
 
     async def test_nothing_of_a_group_after_its_first_in_flight(self, fifo: CacheBench) -> None:

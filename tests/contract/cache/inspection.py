@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight, State
 from cqs.message import Attribute, Message
 from cqs.sharding.shard import Shard
@@ -134,6 +136,10 @@ class LookRules:
         assert bench.is_near((await bench.counts()).oldest_ms, bench.now_ms() - 9_000)
 
         await bench.take(1)
+        assert bench.is_near((await bench.counts()).oldest_ms, bench.now_ms() - 9_000)
+        assert bench.is_near((await bench.counts()).head_ms, bench.now_ms() - 5_000)
+
+        await bench.remove(1)
         assert bench.is_near((await bench.counts()).oldest_ms, bench.now_ms() - 5_000)
 
         await bench.remove(2, 3)
@@ -144,14 +150,24 @@ class LookRules:
 
         assert (await bench.counts()).oldest_ms is None
 
-    async def test_message_received_three_times_does_not_count_for_the_age(self, bench: CacheBench) -> None:
-        await bench.put(1, age_ms=9_000)
+    @pytest.mark.parametrize("count", [1, 32, 100])
+    async def test_failing_messages_count_for_the_age(self, bench: CacheBench, count: int) -> None:
+        sent_ms = bench.now_ms() - 9_000
+        await bench.put(*range(1, count + 1), age_ms=9_000)
+        await bench.put(count + 1, age_ms=1_000)
         for _ in range(3):
-            await bench.take(visibility_ms=0)
-        assert (await bench.counts()).oldest_ms is None
+            await bench.take(count, visibility_ms=0)
 
-        await bench.put(2, age_ms=1_000)
-        assert bench.is_near((await bench.counts()).oldest_ms, bench.now_ms() - 1_000)
+        assert bench.is_near((await bench.counts()).oldest_ms, sent_ms)
+
+    @pytest.mark.parametrize("count", [1, 100])
+    async def test_held_messages_count_for_the_age_beside_a_delayed_one(self, bench: CacheBench, count: int) -> None:
+        sent_ms = bench.now_ms() - 5_000
+        await bench.put(*range(1, count + 1), age_ms=5_000)
+        await bench.put(count + 1, age_ms=9_000, delay_ms=60_000)
+        await bench.take(count)
+
+        assert bench.is_near((await bench.counts()).oldest_ms, sent_ms)
 
     async def test_content_comes_along_when_it_is_kept(self, bench: CacheBench) -> None:
         entry = bench.entry(1)

@@ -49,7 +49,7 @@ async def test_each_sample_holds_what_happened_since_the_last_one() -> None:
     newest = last(ring_of(bench, queue), bench)
 
     assert (newest["sent"], newest["received"], newest["visible"], newest["in_flight"]) == (1, 2, 1, 2)
-    assert newest["oldest_s"] == 0
+    assert newest["oldest_s"] == 5
     assert last(bench.engine.metrics.ring, bench)["sent"] == 1
 
 

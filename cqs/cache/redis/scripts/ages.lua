@@ -1,14 +1,6 @@
--- `head` and `oldest` of a line that keeps its ready messages in the sorted set `ages`.
+-- `head` of a line that keeps its ready messages in the sorted set `ages`.
 
 local function head_by_age()
   local address = call('ZRANGE', BASE .. 'ages', 0, 0)[1]
   return address ~= BLANK and load({ address })[1] or nil
-end
-
-local function oldest_by_age()
-  local addresses = call('ZRANGE', BASE .. 'ages', 0, OLDEST_LOOKS_MAX - 1)
-  if addresses[#addresses] == BLANK then
-    addresses[#addresses] = nil
-  end
-  return first_waiting(load(addresses))
 end

@@ -205,13 +205,5 @@ local function fair_line(plain)
     return best, is_hidden or is_any_hidden
   end
 
-  function line.oldest()
-    local head = line.head()
-    if head and head.count < RECEIVES_BEFORE_BACK then
-      return sent_of(head)
-    end
-    return plain.oldest()
-  end
-
   return line
 end

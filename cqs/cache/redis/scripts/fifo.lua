@@ -197,7 +197,8 @@ local function fifo_line(s)
 
   -- Whether next would hand out a message; also true behind too many groups that have none. Drops those.
   function line.has_next()
-    for _ = 1, OLDEST_LOOKS_MAX do
+    local GROUPS_MAX = 32
+    for _ = 1, GROUPS_MAX do
       local name = call('ZRANGE', GROUPS, 0, 0)[1]
       if name == BLANK then
         return false
@@ -229,7 +230,7 @@ local function fifo_line(s)
     is_filling = false
   end
 
-  line.head, line.oldest = head_by_age, oldest_by_age
+  line.head = head_by_age
 
   function line.standing()
     return call('ZCARD', FIFO) - 1

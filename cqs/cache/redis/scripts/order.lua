@@ -13,16 +13,6 @@
 -- in front of it.
 -- standing counts the items of the line, stale ones included: one at least for each ready message.
 
--- The sent time of the first message that was received only a few times, or nil.
-local function first_waiting(messages)
-  for _, m in ipairs(messages) do
-    if m.count < RECEIVES_BEFORE_BACK then
-      return sent_of(m)
-    end
-  end
-  return nil
-end
-
 local line
 if s.is_fifo then
   -- include: ages fifo

@@ -144,24 +144,6 @@ local function plain_line(s)
     return head, is_hidden
   end
 
-  -- The same among messages received only a few times: its sent time, or nil.
-  function line.oldest()
-    local head = line.head()
-    if not head then
-      return nil
-    end
-    if head.count < RECEIVES_BEFORE_BACK then
-      return sent_of(head)
-    end
-    local items = call('LRANGE', front, 0, OLDEST_LOOKS_MAX - 2)
-    if s.is_ready and s.is_late and #items < OLDEST_LOOKS_MAX - 1 then
-      for _, item in ipairs(call('LRANGE', late, 0, OLDEST_LOOKS_MAX - 2 - #items)) do
-        items[#items + 1] = item
-      end
-    end
-    return first_waiting(fresh(items))
-  end
-
   function line.standing()
     return call('LLEN', list) + call('LLEN', late)
   end

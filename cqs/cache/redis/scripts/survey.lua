@@ -4,9 +4,10 @@
 -- life of an idle shard.
 -- Keys: the state of each shard.
 -- Returns for each {residency a|i|r, epoch, ready, in flight, delayed, groups in flight, noisy groups, sent time of the
--- oldest ('' = none), how many places in the line are taken; of a pool also how many tenants and
+-- oldest and of the line's head ('' = none), how many places in the line are taken; of a pool also how many tenants and
 -- zones have a pointer; of a partial shard {start, count, notes} and count_grouped}, or {} when it is absent.
 
+local AGE_SAMPLE = 64
 local sweeps_left, prunes_left = SWEEP_MAX, 500
 
 local function tidy(s)
@@ -19,6 +20,31 @@ local function tidy(s)
   end
 end
 
+-- The earliest sent time of the messages that are not delayed; in a large shard, of some that have been received.
+local function sample_oldest(s, messages)
+  local addresses, oldest = {}, NEVER
+  if messages <= AGE_SAMPLE then
+    addresses = call('HKEYS', META)
+  else
+    local page = call('HSCAN', HIDDEN, 0, 'COUNT', AGE_SAMPLE)[2]
+    for i = 1, math.min(#page / 2, AGE_SAMPLE) do
+      addresses[i] = page[2 * i - 1]
+    end
+  end
+  if #addresses == 0 then
+    return oldest
+  end
+  local dues = s.delayed > 0 and call('ZMSCORE', DUE, unpack(addresses))
+  local leases = dues and call('HMGET', HIDDEN, unpack(addresses))
+  for i, meta in ipairs(call('HMGET', META, unpack(addresses))) do
+    local is_delayed = dues and dues[i] and (not leases[i] or string.sub(leases[i], 1, 2) == '0 ')
+    if meta and addresses[i] ~= BLANK and not is_delayed then
+      oldest = math.min(oldest, tonumber(string.match(meta, '^%d+')))
+    end
+  end
+  return oldest
+end
+
 local function look()
   local s = open()
   if not s then
@@ -27,11 +53,12 @@ local function look()
   tidy(s)
   local messages, epoch = call('HLEN', META) - 1, call('HGET', STATE, 'epoch')
   if messages == 0 and not s.is_fifo and not s.is_fair and not s.check then
-    return { s.residency, epoch, 0, 0, 0, 0, 0, '', 0, 0, 0 }
+    return { s.residency, epoch, 0, 0, 0, 0, 0, '', '', 0, 0, 0 }
   end
   -- include: order
   local hidden = call('ZCARD', DUE) - 1
-  local oldest = line.oldest()
+  local head = line.head()
+  local oldest = math.min(head and sent_of(head) or NEVER, messages > s.delayed and sample_oldest(s, messages) or NEVER)
   local noisy = line.noisy_groups()
   if s.is_fair then
     prunes_left = prunes_left - line.prune(prunes_left)
@@ -43,7 +70,8 @@ local function look()
   end
   close(s, true)
   return { s.residency, epoch, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
-    oldest and text(oldest) or '', line.standing(), s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
+    oldest < NEVER and text(oldest) or '', head and text(sent_of(head)) or '', line.standing(),
+    s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
     s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0, overflow, overflow and count_grouped(s) }
 end
 

@@ -144,7 +144,7 @@ local function pool_line(s)
     return 0
   end
 
-  line.head, line.oldest = head_by_age, oldest_by_age
+  line.head = head_by_age
   line.end_fill, line.save, line.groups_in_flight, line.noisy_groups = zero, zero, zero, zero
   return line
 end

@@ -1,0 +1,161 @@
+"""Finds a shard's oldest message in the store where the cache can't tell. The store's order of addresses is the order
+of arrival, so sends and receives need to keep no index for it.
+
+    the cache has looked at every message ──► nothing is read
+    it has looked at a sample ──────────────► the store is searched for an older one (`counts.complete_age`)
+    it does not answer ─────────────────────► the store gives the age, and the counts as far as it was read
+
+A search ends at the first page with a message that is not delayed. After SCANNED_MAX messages it pauses until the next
+round, and the message that was found last counts for as long as it stays. While the store fails, ages go on growing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, Sight, State
+from cqs.coherence.entries import to_entry
+from cqs.errors import CacheUnavailable
+from cqs.metrics.depths import Depth
+from cqs.queue import Queue
+from cqs.service.counts import add_counts, complete_age, count_entries
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
+from cqs.util.tasks import report_failure
+
+PERIOD_MS = 30_000
+"""The pause between rounds. Younger messages are left to the cache: most would be gone long before the next round."""
+SCANNED_MAX, COUNTED_MAX = 10_000, 1_000
+"""How many messages of a shard a round reads to find one, and to count them."""
+SLACK_MS = 1_000
+"""The time in an address may be a little later than the sent time."""
+PAUSE_FACTOR = 9
+"""After a queue it pauses so many times as long as that took, up to PERIOD_MS."""
+
+
+@dataclass(slots=True)
+class _Search:
+    """The address at which a shard's search goes on, and the oldest message that it knows."""
+
+    start: int = 0
+    oldest: Entry | None = None
+
+
+class AgeFinder:
+    """Keeps the ages in one engine's depths true. `build_depth` is given the counts of a queue's readable shards."""
+
+    def __init__(self, engine: Engine, build_depth: Callable[[Queue, Sequence[Counts]], Depth]) -> None:
+        self._engine, self._build_depth = engine, build_depth
+        self._searches: dict[int, _Search] = {}
+        """By storage id."""
+
+    async def run(self) -> None:
+        """Runs for ever. In a large cluster, most nodes pause for longer, as they do between counts."""
+        cluster = self._engine.cluster
+        while True:
+            is_reporting = self._engine.metrics.is_leader() or cluster.maintenance.is_held
+            await self._engine.clock.sleep(
+                PERIOD_MS / 1_000 * (1 if is_reporting else cluster.membership.roster.stride)
+            )
+            await self.step()
+
+    async def step(self) -> None:
+        """Makes one round over the queues that may hold messages."""
+        engine, clock = self._engine, self._engine.clock
+        uids = {one.uid for one in engine.coherence.activity.list_active()}
+        uids.update(one.uid for one in engine.metrics.depths.held())
+        queues, searched = list(filter(None, map(engine.registry.of_uid, uids))), set[int]()
+        for start in range(0, len(queues), SURVEYED_MAX):
+            batch = queues[start : start + SURVEYED_MAX]
+            sights = iter(await self._survey([shard for queue in batch for shard in queue.list_readable()]))
+            for queue in batch:
+                own, began_s = [(shard, next(sights)) for shard in queue.list_readable()], clock.monotonic_s()
+                if unsure := [shard.storage_id for shard, sight in own if not (sight and sight.is_age_exact)]:
+                    searched.update(unsure)
+                    try:
+                        await self._update(queue, own)
+                    except Exception as error:
+                        report_failure(error, queue.name)
+                    await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), PERIOD_MS / 1_000))
+            await clock.sleep(0)
+        for storage_id in self._searches.keys() - searched:
+            del self._searches[storage_id]
+            engine.metrics.depths.stored_oldest_ms.pop(storage_id, None)
+
+    async def _survey(self, shards: Sequence[Queue]) -> Sequence[Sight | None]:
+        with suppress(CacheUnavailable):
+            return await self._engine.coherence.idle.survey(list(map(shard_of, shards)))
+        return [None] * len(shards)
+
+    async def _update(self, queue: Queue, shards: Sequence[tuple[Queue, Sight | None]]) -> None:
+        """Searches the shards that need it. Records the queue's depth if the cache can't."""
+        engine, counts = self._engine, []
+        depth = engine.metrics.depths.get(queue.uid)
+        last = dict(enumerate(depth.shards if depth else ()))
+        for shard, sight in shards:
+            if sight is None:
+                counts.append(await self._count(shard, last.get(shard.shard, Counts())))
+                continue
+            if not sight.is_age_exact:
+                await self._search(shard, self._choose_end(queue, sight))
+            counts.append(complete_age(engine, shard, sight).counts)
+        if any(sight is None for _, sight in shards):
+            engine.metrics.depths.put(self._build_depth(queue, counts))
+
+    def _choose_end(self, queue: Queue, sight: Sight) -> int:
+        """Returns an address just above the cache's oldest message, which its next sample may miss. That of a dead
+        letter says when it was moved, so it sets no bound."""
+        end_ms = self._engine.clock.now_ms() - PERIOD_MS
+        if sight.counts.oldest_ms is not None and not self._engine.registry.sources(queue, "", 1):
+            end_ms = min(end_ms, sight.counts.oldest_ms + SLACK_MS)
+        return ids.first_at(end_ms)
+
+    async def _count(self, shard: Queue, last: Counts) -> Counts:
+        """Counts a shard in the store. The `last` counts of one that is too deep for that are only raised."""
+        seen, is_whole = await self._search(shard, ids.END)
+        oldest_ms = self._engine.metrics.depths.stored_oldest_ms.get(shard.storage_id)
+        if is_whole:
+            return replace(seen, oldest_ms=oldest_ms)
+        return replace(
+            last,
+            ready=max(last.ready, seen.ready),
+            in_flight=max(last.in_flight, seen.in_flight),
+            delayed=max(last.delayed, seen.delayed),
+            oldest_ms=oldest_ms or (last.oldest_ms if self._searches[shard.storage_id].start else None),
+        )
+
+    async def _search(self, shard: Queue, end: int) -> tuple[Counts, bool]:
+        """Records the oldest message below `end`. Returns the counts of those that it read, and whether that is all."""
+        engine, search = self._engine, self._searches.setdefault(shard.storage_id, _Search())
+        seen, scanned, is_whole, resume, found = Counts(), 0, not search.start, 0, None
+        async for page in engine.store.scan(shard, min(search.start, end - 1), end):
+            now_ms = engine.clock.now_ms()
+            entries = self._filter_unexpired(shard, [to_entry(shard, one, now_ms) for one in page])
+            seen, scanned = add_counts([seen, count_entries(entries)]), scanned + len(page)
+            found = found or _choose_oldest(entries)
+            if scanned >= (COUNTED_MAX if found else SCANNED_MAX):
+                is_whole, resume = False, 0 if found else page[-1].address + 1
+                break
+        if search.oldest and not found:
+            again = await engine.coherence.entries.load(shard, [search.oldest.address])
+            found = _choose_oldest(self._filter_unexpired(shard, again))
+        search.start, search.oldest = resume, found
+        if found:
+            engine.metrics.depths.stored_oldest_ms[shard.storage_id] = found.sent_ms
+        else:
+            engine.metrics.depths.stored_oldest_ms.pop(shard.storage_id, None)
+        return seen, is_whole
+
+    def _filter_unexpired(self, shard: Queue, entries: Sequence[Entry]) -> list[Entry]:
+        expired_ms = self._engine.clock.now_ms() - shard.settings.retention_ms
+        return [one for one in entries if one.sent_ms > expired_ms]
+
+
+def _choose_oldest(entries: Sequence[Entry]) -> Entry | None:
+    return min((one for one in entries if one.state is not State.DELAYED), key=attrgetter("sent_ms"), default=None)
