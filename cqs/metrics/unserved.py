@@ -18,6 +18,15 @@ class Waiting(NamedTuple):
 
 
 @dataclass(slots=True)
+class Progress:
+    """How far the checks have read a shard without finding a deliverable message."""
+
+    start: int
+    groups: set[str | None]
+    """The FIFO groups that have a message below the address `start`."""
+
+
+@dataclass(slots=True)
 class Unserved:
     """A queue of which this node has delivered nothing since a receive ended without messages. Times are those of the
     monotonic clock."""
@@ -36,6 +45,8 @@ class Unserved:
     is_stalled: bool = False
     withheld: set[int] = field(default_factory=set)
     """Addresses that only look deliverable: the messages are damaged, or do not count as sent."""
+    progress: dict[int, Progress] = field(default_factory=dict)
+    """By storage id, for shards that are too deep for one check."""
 
 
 class UnservedQueues:

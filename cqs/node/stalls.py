@@ -9,7 +9,8 @@ merely faster raise no alarm. Any delivery by this node ends a stall. A check th
 that finds m, unless the cache has nothing ready or in flight, and nothing was set aside as damaged.
 
 The store says which messages there are, since the cache may be the broken part. The cache can only excuse: it may know
-of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages, and misses a stall behind them.
+of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages. If none is deliverable, it
+also reads as many from where the last check ended.
 Queues that deliver are never checked, and of those where the cache has nothing ready, only a few in each round.
 """
 
@@ -20,9 +21,10 @@ from contextlib import suppress
 
 import structlog
 
+from cqs import ids
 from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, Sight, State
 from cqs.errors import CacheUnavailable, StoreUnavailable
-from cqs.metrics.unserved import Unserved, Waiting
+from cqs.metrics.unserved import Progress, Unserved, Waiting
 from cqs.pool import Pool, tenant_of
 from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
@@ -124,7 +126,7 @@ def _is_calm(sight: Sight | None) -> bool:
 async def _check(engine: Engine, queue: Queue, unserved: Unserved) -> None:
     """Chooses the newest deliverable message to watch, since the oldest may be about to expire."""
     asked_s = unserved.asked_s
-    found = [one for shard in queue.list_readable() for one in await _list_deliverable(engine, shard)]
+    found = [one for shard in queue.list_readable() for one in await _list_deliverable(engine, shard, unserved)]
     unserved.withheld &= {one.address for one in found}
     waiting = unserved.waiting
     if waiting is None or waiting not in found:
@@ -144,8 +146,31 @@ async def _is_sound(engine: Engine, shard: Queue, address: int) -> bool:
     return bool(await engine.coherence.entries.filter_intact(shard, [address]))
 
 
-async def _list_deliverable(engine: Engine, shard: Queue) -> list[Waiting]:
-    entries = await _read_oldest(engine, shard)
+async def _list_deliverable(engine: Engine, shard: Queue, unserved: Unserved) -> list[Waiting]:
+    """Lists some deliverable messages. The reading stays where it finds any, so that the next check sees them again."""
+    front, rest = await _read_entries(engine, shard, 0)
+    found = await _filter_deliverable(engine, shard, front)
+    if rest is None or any(one.address not in unserved.withheld for one in found):
+        unserved.progress.pop(shard.storage_id, None)
+        return found
+    progress = unserved.progress.setdefault(shard.storage_id, Progress(rest, set()))
+    behind, rest = await _read_entries(engine, shard, max(rest, progress.start))
+    if shard.settings.is_fifo:
+        sight = (await _survey(engine, [shard]))[shard.storage_id]
+        end = sight.window.overflow.lowest if sight and sight.window else ids.END  # The overflow waits by the rules.
+        behind = [one for one in behind if one.group not in progress.groups and one.address < end]
+        rest = rest if rest is not None and rest < end else None
+    found = await _filter_deliverable(engine, shard, front + behind)
+    if all(one.address in unserved.withheld for one in found):
+        if rest is None:
+            del unserved.progress[shard.storage_id]
+        else:
+            progress.start = rest
+            progress.groups.update(one.group for one in behind if shard.settings.is_fifo)
+    return found
+
+
+async def _filter_deliverable(engine: Engine, shard: Queue, entries: Sequence[Entry]) -> list[Waiting]:
     in_flight = sum(one.state is State.IN_FLIGHT for one in entries)
     if entries:
         with suppress(CacheUnavailable):
@@ -159,13 +184,15 @@ async def _list_deliverable(engine: Engine, shard: Queue) -> list[Waiting]:
     return [Waiting(shard.shard, one.address, one.receive_count, one.visible_ms) for one in ready]
 
 
-async def _read_oldest(engine: Engine, shard: Queue) -> list[Entry]:
-    """Without expired ones. Where the cache hides a message for a time that has not ended, that entry is given."""
+async def _read_entries(engine: Engine, shard: Queue, start: int) -> tuple[list[Entry], int | None]:
+    """Returns the unexpired entries from an address on, and where more may follow. Where the cache hides a message for
+    a time that has not ended, that entry is given."""
     stored: list[Entry] = []
-    async for page in engine.coherence.entries.scan(shard):
+    async for page in engine.coherence.entries.scan(shard, start):
         stored += page
         if len(stored) >= SCANNED_MAX:
             break
+    rest = stored[SCANNED_MAX - 1].address + 1 if len(stored) >= SCANNED_MAX else None
     now_ms = engine.clock.now_ms()
     stored = [one for one in stored[:SCANNED_MAX] if one.sent_ms > now_ms - shard.settings.retention_ms]
     cached: Sequence[Entry | None] = [None] * len(stored)
@@ -174,7 +201,7 @@ async def _read_oldest(engine: Engine, shard: Queue) -> list[Entry]:
     return [
         known if known and known.state is not State.READY and known.visible_ms > now_ms else one
         for one, known in zip(stored, cached, strict=True)
-    ]
+    ], rest
 
 
 def _may_wait(pool: Pool | None, entry: Entry, in_flight: int) -> bool:

@@ -53,6 +53,45 @@ def make_takes_empty(bench) -> None:
     bench.cache.take = take
 
 
+class TestBehindWhatOneCheckReads:
+    @pytest.fixture(autouse=True)
+    def read_little(self, monkeypatch) -> None:
+        monkeypatch.setattr(stalls, "SCANNED_MAX", 3)
+
+    @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
+    async def test_long_jobs_are_no_stall_and_hide_none(self, name) -> None:
+        bench = await make_bench()
+        queue = await bench.create(name)
+        await bench.send(queue, *"0123456789")
+        await bench.receive(queue, visibility_ms=10 * HOUR_MS)
+        bench.clock.advance_ms(2 * HOUR_MS)
+        assert await ask(bench, queue, rounds=40) == []
+
+        await bench.send(queue, "waits", group="other")
+        make_takes_empty(bench)
+
+        assert await ask(bench, queue, rounds=40) == [name]
+
+    async def test_fifo_group_waits_for_a_head_that_an_earlier_check_read(self) -> None:
+        bench = await make_bench()
+        queue = await bench.create("orders.fifo")
+        for group, bodies in (("a", "012"), ("b", "0123456789")):
+            await bench.send(queue, *bodies, group=group)
+            await bench.receive(queue, 1, HOUR_MS)
+
+        assert await ask(bench, queue, rounds=40) == []
+
+    async def test_fifo_group_waits_beyond_the_window(self) -> None:
+        bench = await make_bench(tuning=Tuning(window_size=5))
+        queue = await bench.create("orders.fifo")
+        await bench.send(queue, *"0123456789")
+        await bench.send(queue, "waits", group="other")
+        await bench.receive(queue, 1, HOUR_MS)
+        make_takes_empty(bench)
+
+        assert await ask(bench, queue, rounds=40) == []
+
+
 class TestStalled:
     async def test_fifo_queue_without_its_cache_until_it_delivers(self) -> None:
         bench = await make_bench()
