@@ -96,11 +96,11 @@ def _note_unreadable(unserved: Unserved, now_s: float, *, is_empty: bool) -> Non
 
 
 def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
-    """The longest unchecked first. Forgets queues that are gone, or no longer asked."""
+    """The longest unchecked first. Forgets queues that are gone, paused, or no longer asked."""
     by_uid, now_s, due = engine.metrics.unserved.by_uid, engine.clock.monotonic_s(), []
     for uid, one in list(by_uid.items()):
         queue = engine.registry.get(one.name)
-        if queue is None or queue.uid != uid or now_s - one.asked_s > ASKED_S:
+        if queue is None or queue.uid != uid or now_s - one.asked_s > ASKED_S or queue.is_paused(engine.clock.now_ms()):
             del by_uid[uid]
         elif (
             one.waiting

@@ -310,6 +310,8 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     }
     if depths is not None:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
+        queues = filter(None, (engine.registry.of_uid(depth.uid) for depth in depths))
+        gauges[d.QUEUE_PAUSED] = {(one.account, one.name): one.is_paused(now_ms) for one in queues}
         gauges |= tenants.build_gauges(depths, {} if is_public else metrics.rankings, now_ms)
     return Snapshot(now_ms=now_ms, depths=depths, watched=reported, gauges=gauges, topics=metrics.topics.list_all())
 

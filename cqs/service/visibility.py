@@ -23,6 +23,7 @@ from cqs.errors import (
     OutcomeUnknown,
     ReceiptHandleExpired,
     ReceiptHandleIsInvalid,
+    ServiceUnavailable,
     SqsError,
     StoreUnavailable,
 )
@@ -114,6 +115,9 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
             break
         receipt = msgspec.structs.replace(receipt, receive_number=ticket.receive_number)
         outcome = await lease_path.hide(queue, ticket, now_ms + timeout_ms)
+    else:
+        if outcome is Outcome.STALE and await lease_path.find_lease(queue, address) not in (None, ticket):
+            raise ServiceUnavailable("The message was received again and again during this change. Try again.")
     if outcome is not Outcome.DONE:
         raise ReceiptHandleExpired(handle, _GONE)
     return receipt

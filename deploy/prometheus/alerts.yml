@@ -305,6 +305,16 @@ groups:
           summary: "{{ $labels.queue }} holds {{ $value }} damaged messages"
           description: "They can't be delivered, and in a FIFO queue their groups wait. A disk may be failing."
           runbook: docs/guides/alerts.md#cqsmessagesdamaged
+      - alert: CqsPauseForgotten
+        expr: >-
+          cqs_oldest_message_age_seconds > 0.5 * cqs_retention_seconds and on (account, queue) cqs_queue_paused == 1
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} is still paused, and its messages will expire"
+          description: "The oldest message has reached half of the queue's retention period."
+          runbook: docs/guides/alerts.md#cqspauseforgotten
       - alert: CqsOldestMessageNearRetention
         expr: >-
           cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds
@@ -328,6 +338,7 @@ groups:
       - alert: CqsOldestMessageOld
         expr: >-
           cqs_oldest_message_age_seconds > 3600 unless on (account, queue) cqs_dead_letter_queue == 1
+          unless on (account, queue) cqs_queue_paused == 1
         for: 15m
         labels:
           severity: warning
@@ -338,6 +349,7 @@ groups:
       - alert: CqsBacklogGrows
         expr: >-
           sum by (account, queue) (delta(cqs_messages_visible[15m])) > 100 and sum by (account, queue) (rate(cqs_messages_sent_total[15m])) > 1.1 * sum by (account, queue) (rate(cqs_messages_deleted_total[15m]))
+          unless on (account, queue) cqs_queue_paused == 1
         for: 15m
         labels:
           severity: warning

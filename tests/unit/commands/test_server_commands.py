@@ -312,6 +312,17 @@ async def test_messages_are_sent_again_elsewhere(shell: Shell) -> None:
     assert await ids(shell) == []
 
 
+async def test_a_queue_is_paused_and_resumed(shell: Shell) -> None:
+    await shell.text("send", "orders", "one")
+
+    assert "Z. Messages still expire 4 days after" in await shell.text("pause", "orders", "--for", "30m")
+    assert "until you run `cqs resume orders`" in await shell.text("pause", "orders")
+    assert await shell.json("receive", "orders") == []
+    assert await shell.json("resume", "orders") == {"WasPaused": True}
+    assert "was not paused" in await shell.text("resume", "orders")
+    assert len(await shell.json("receive", "orders")) == 1
+
+
 async def test_messages_are_changed_by_their_ids(shell: Shell) -> None:
     await shell.text("send", "orders", "one")
     await shell.text("receive", "orders")

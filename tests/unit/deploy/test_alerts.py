@@ -35,6 +35,7 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
     }
 
 
+PAUSED = 'account="0", queue="paused"'
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
 COUNTS = {
     'job="grown", queue="a"': "0x9 2x19 3x100",
@@ -295,8 +296,18 @@ CASES = {
         },
         {4: [], 5: [ORDERS], 25: []},
     ),
+    "CqsPauseForgotten": Case(
+        {
+            f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x20",
+            f"cqs_retention_seconds{{{ORDERS}}}": "1200x20",
+            f"cqs_queue_paused{{{ORDERS}}}": "1x15 0x4",
+        },
+        {10: [], 11: [ORDERS], 16: []},
+    ),
     "CqsOldestMessageOld": Case(
         {
+            f"cqs_oldest_message_age_seconds{{{PAUSED}}}": "0+60x81",
+            f"cqs_queue_paused{{{PAUSED}}}": "1x81",
             f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x80 0",
             f"cqs_oldest_message_age_seconds{{{DEAD}}}": "0+60x81",
             f"cqs_dead_letter_queue{{{DEAD}}}": "1x81",
@@ -305,6 +316,10 @@ CASES = {
     ),
     "CqsBacklogGrows": Case(
         {
+            f"cqs_messages_visible{{{PAUSED}}}": "0+100x50",
+            f"cqs_messages_sent_total{{{PAUSED}}}": "0+100x50",
+            f"cqs_messages_deleted_total{{{PAUSED}}}": "0x50",
+            f"cqs_queue_paused{{{PAUSED}}}": "1x50",
             f"cqs_messages_visible{{{ORDERS}}}": "0+50x30 1500x20",
             f"cqs_messages_sent_total{{{ORDERS}}}": "0+100x50",
             f"cqs_messages_deleted_total{{{ORDERS}}}": "0+50x30 1600+100x20",

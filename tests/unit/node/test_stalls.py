@@ -15,6 +15,7 @@ from cqs.node import stalls
 from cqs.pool import TenantLimits
 from cqs.service import queues, revisibility
 from cqs.service.engine import Tuning
+from cqs.service.pause import pause
 from cqs.service.pools import tenants
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
@@ -383,3 +384,11 @@ async def test_stall_is_exported_and_logged_while_it_lasts() -> None:
     ]
     events = [one["event"] for one in logs if one.get("queue") == "first.fifo"]
     assert events == ["queue_stalled", "queue_stall_over"]
+
+
+async def test_a_paused_queue_is_not_stalled() -> None:
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await bench.send(queue, "waits")
+
+    assert await ask(bench, await pause(bench.engine, queue, None)) == []

@@ -8,6 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
+from cqs.metrics.declarations import QUEUE_PAUSED
+from cqs.node import statistics
 from cqs.queue import UNTIL_RESUMED, Redrive
 from cqs.service import delete, revisibility, tags
 from cqs.service.engine import Tuning
@@ -160,3 +162,18 @@ async def test_a_strict_server_pauses_nothing():
     await tags.tag(bench.engine, queue, {"cqs:paused": "true"})
 
     assert newest(bench, queue).paused_until_ms == 0
+
+
+async def test_the_gauge_follows_the_pause_while_the_cache_is_down():
+    bench, queue = await create("standard")
+    await bench.send(queue, "one")
+
+    async def read():
+        return list((await statistics.snapshot(bench.engine)).gauges[QUEUE_PAUSED].values())
+
+    assert await read() == [0]
+    bench.cache.cut()
+    await pause(bench.engine, queue, 60)
+    assert await read() == [1]
+    bench.clock.advance_ms(61_000)
+    assert await read() == [0]

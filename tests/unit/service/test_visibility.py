@@ -2,7 +2,7 @@
 
 import pytest
 
-from cqs.errors import ReceiptHandleExpired
+from cqs.errors import ReceiptHandleExpired, ServiceUnavailable
 from cqs.service import visibility
 from tests.engine import make_bench
 
@@ -42,3 +42,20 @@ async def test_an_older_handle_of_a_fifo_queue_changes_nothing():
         await visibility.change(bench.engine, queue, older.handle, 0)
 
     assert await bench.bodies(queue) == []
+
+
+async def test_a_change_that_keeps_losing_to_receives_does_not_call_the_message_gone():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await bench.send(queue, "one")
+    (first,) = await bench.receive(queue, visibility_ms=0)
+    hide = bench.cache.hide
+
+    async def receive_and_hide(*args, **named):
+        await bench.receive(queue, visibility_ms=0)
+        return await hide(*args, **named)
+
+    bench.cache.hide = receive_and_hide
+
+    with pytest.raises(ServiceUnavailable):
+        await visibility.change(bench.engine, queue, first.handle, 5_000)

@@ -14,6 +14,7 @@ from cqs.errors import InvalidParameterValue
 from cqs.layout import Step
 from cqs.service import tags
 from cqs.service.engine import Tuning
+from cqs.service.pause import pause, resume
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.service.shards import status as shard_status
@@ -205,3 +206,25 @@ async def test_a_bad_limit_is_refused_unless_it_was_a_plain_tag(tag, value, allo
     bench = await make_bench(store=strict.store, clock=strict.clock, seed=2)
     await tags.tag(bench.engine, old, {"cqs:shards": "2"})
     assert read_sla(newest(bench, old)) == read_sla(queue)
+
+
+async def test_a_paused_queue_keeps_its_shards_until_it_is_resumed():
+    scaling = await Scaling().start()
+    await pause(scaling.a.engine, scaling.queue, None)
+    assert (await scaling.run(14, sends=2)).writable == 1
+
+    await resume(scaling.a.engine, scaling.queue)
+    assert (await scaling.run(14, sends=2)).writable == 2
+
+
+async def test_a_wait_for_the_end_of_a_pause_is_no_latency():
+    bench = await make_bench()
+    queue = await pause(bench.engine, await bench.create("jobs", ELASTIC), None)
+    await bench.send(queue, "one")
+    poll = asyncio.create_task(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
+    await yield_until(lambda: bench.engine.waiters.has_idle(queue.uid))
+
+    await resume(bench.engine, queue)
+
+    assert await poll
+    assert bench.engine.meter._tallies[queue.uid].shards[0].timed == 0
