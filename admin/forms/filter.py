@@ -11,7 +11,7 @@ import msgspec
 from cqs.cache.interface import Entry
 from cqs.message import Message
 from cqs.service.peek import Filter
-from cqs.util.search import compose
+from cqs.util.search import compose, contains
 
 from ..context import RequestContext
 from ..render.envelopes import read_envelope
@@ -24,6 +24,8 @@ _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 class MessageFilter(Filter, frozen=True, kw_only=True):
     """A `Filter` of the service, plus the conditions that only the console has. Times in ms; None = any."""
 
+    search: str | None = None
+    """What the search box holds: a part of the body, an ID, or `name=value` of an attribute or a JSON path."""
     json_path: str | None = None
     json_value: str | None = None
     since_ms: int | None = None
@@ -36,7 +38,7 @@ class MessageFilter(Filter, frozen=True, kw_only=True):
 
     def matches(self, message: Message) -> bool:
         """The JSON path may match a topic's envelope or the message in it."""
-        if not super().matches(message):
+        if not super().matches(message) or (self.search is not None and not _is_found(message, self.search)):
             return False
         if self.json_path is None or self._has(message.body):
             return True
@@ -50,13 +52,24 @@ class MessageFilter(Filter, frozen=True, kw_only=True):
         return found is not None and compose(_as_text(found[0])) == compose(self.json_value)
 
 
+def _is_found(message: Message, search: str) -> bool:
+    """Tries every meaning of the search, since `a=b` may be text, an attribute or a JSON path."""
+    if contains(message.body, search):
+        return True
+    name, has_value, value = (part.strip() for part in search.partition("="))
+    if not (name and has_value):
+        return name.lower() == message.message_id
+    meanings = Filter(attribute=name, attribute_value=value), MessageFilter(json_path=name, json_value=value)
+    return any(one.matches(message) for one in meanings)
+
+
 def read_filter(context: RequestContext) -> MessageFilter:
     """The filter in the URL."""
     attribute, has_value, value = context.query("attribute").strip().partition("=")
     path, has_json_value, json_value = context.query("json").strip().partition("=")
     tenant = context.query("tenant").strip()
     return MessageFilter(
-        text=context.query("text") or None,
+        search=context.query("text") or None,
         message_id=context.query("id").strip().lower() or None,
         group=context.query("group").strip() or None,
         tenant="" if tenant == UNGROUPED else tenant or None,

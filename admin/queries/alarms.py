@@ -24,6 +24,7 @@ from ..state.probes import LocatedNode
 from .queue_list import get_ring
 from .statements import is_stalled
 from .topics import list_troubled
+from .trends import Trend, find_trend
 
 SHOWN_MAX = 12
 LABEL_MAX = 100
@@ -31,8 +32,9 @@ ERROR_SHARE_MAX = 0.05
 ERRORS_MIN = 5
 RETENTION_SHARE_MAX = 0.75
 UNREAD_MS_MAX = 300_000
+RECENT_MINUTES = 10
 IN_FLIGHT_SHARE_MAX = 0.8
-DANGER, WARNING = 0, 1
+DANGER, WARNING, NOTICE = 0, 1, 2
 
 
 class Alarm(msgspec.Struct, frozen=True, order=True):
@@ -46,7 +48,7 @@ class Alarm(msgspec.Struct, frozen=True, order=True):
 
     @property
     def kind(self) -> str:
-        return "danger" if self.level == DANGER else "flight"
+        return {DANGER: "danger", WARNING: "flight", NOTICE: "good"}[self.level]
 
 
 def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alarm]) -> list[Alarm]:
@@ -88,7 +90,17 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     """The alarms of one queue's messages, for its own page."""
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
+    if trend := find_trend(context.console.engine, queue):
+        found.append(build_trend_alarm(context, queue, trend))
     return sorted([*found, *(_queue_alarms(context, depth) if depth else ())])
+
+
+def build_trend_alarm(context: RequestContext, queue: Queue, trend: Trend) -> Alarm:
+    """Builds the warning of a growing queue, the first among those of queues, or the notice of a shrinking one."""
+    level, verb = (WARNING, "is") if trend.is_growing else (NOTICE, "will be")
+    change = f"from {number(trend.first)} to {number(trend.last)} in {duration(1_000 * trend.span_s)}"
+    text = f"{queue.name} {verb} {trend.describe()}: its ready messages went {change}."
+    return Alarm(level, -1e12 - trend.per_minute, text, context.links.queue(queue), "Look")
 
 
 def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
@@ -256,14 +268,17 @@ def _dead_letters(context: RequestContext, queue: Queue, counts: Counts, age_ms:
 
 def _is_read(context: RequestContext, queue: Queue) -> bool:
     """Whether somebody received from it recently, or is waiting to. Unknown counts as read: with a shared cache, other
-    nodes may receive."""
+    nodes may receive, and a new queue or server has not been watched for long enough."""
     if context.console.engine.metrics.build.cache not in ("", "memory"):
         return True
     if context.console.engine.waiters.count(queue.uid):
         return True
     ring = get_ring(context.console.engine, queue)
-    if ring is None:
-        return context.console.engine.metrics.queues.get(queue.key) is None
+    if ring is None or context.now_ms - queue.created_ms < RECENT_MINUTES * 60_000:
+        return True
+    (minutes,) = ring.series([ring.fields.index("received")], 3_600, context.now_ms // 1_000)
+    if all(sample is None for sample in minutes[: -RECENT_MINUTES - 1]):
+        return True
     recent = ring.recent(context.now_ms // 1_000)
     return bool(recent["received"] or recent["empty_receives"])
 

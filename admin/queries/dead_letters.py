@@ -9,7 +9,6 @@ from collections.abc import Iterable
 import msgspec
 
 from cqs import ids
-from cqs.coherence.registry import Registry
 from cqs.failure import read_failure
 from cqs.job_body import read_task
 from cqs.message import Message
@@ -88,19 +87,17 @@ def grouped(kinds: Iterable[Kind]) -> list[Group]:
     return [Group(kind, count) for kind, count in Counter(kinds).most_common()]
 
 
-def explain(message: Message, registry: Registry) -> str:
-    """Why it is here, as far as known: the error that the message itself reports, else the rule that moved it."""
+def explain(message: Message) -> str:
+    """Why it is here, as far as known: the error that the message itself reports, else how often it was received."""
     reported = _reported_error(message)
     if reported:
         return excerpt(reported, _REASON_MAX)
     if not message.source_arn:
         return "It was sent directly to this queue."
-    source = registry.of_arn(message.source_arn)
-    redrive = source.settings.redrive if source is not None else None
     name = message.source_arn.rpartition(":")[2]
-    if redrive is None:
-        return f"Received too many times from {name}."
-    return f"Received more than {times(redrive.receive_count_max)} from {name}."
+    if not message.earlier_receives:
+        return f"It left {name} without being received."
+    return f"Received {times(message.earlier_receives)} before it left {name}."
 
 
 def arrived_ms(message: Message) -> int:

@@ -76,9 +76,16 @@ def read(directory: Path, name: str) -> tuple[bytes, str] | None:
     return (content, TYPES[path.suffix]) if len(content) <= BYTES_MAX else None
 
 
+def _read_changed_s(path: Path) -> float:
+    try:
+        return path.lstat().st_mtime
+    except OSError:
+        return 0.0
+
+
 def _walk(directory: Path, depth: int) -> list[Path]:
     try:
-        entries = sorted(directory.iterdir())[: FILES_MAX * 2]
+        entries = sorted(directory.iterdir(), key=_read_changed_s, reverse=True)[: FILES_MAX * 2]
     except OSError:
         return []
     found: list[Path] = []
@@ -199,6 +206,12 @@ class _Summary(msgspec.Struct):
     view: str = "journal"
 
 
+def is_cut(reports: Sequence[Report]) -> bool:
+    """Whether a limit may have kept a file out of `list_reports`, or an audit out of `read_audits`."""
+    sizes = [one.size for one in reports if PurePosixPath(one.name).name in (FIGURES, STREAM)]
+    return len(reports) >= FILES_MAX or len(sizes) > READ_MAX or max(sizes, default=0) > READ_BYTES_MAX
+
+
 def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
     """The audits among the reports, in their order. `read` returns a report's bytes by its name. Blocks on disk I/O."""
     names = {report.name for report in reports}
@@ -234,8 +247,8 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
 def parse_drills(content: bytes | None) -> list[Drill]:
     """The drills of one `drills.json`, those that broke a promise first; [] if the content is not one."""
     parsed = _decoded(content, dict[str, Drill])
-    rows = [row for row in (parsed or {}).values() if row.name][:DRILLS_MAX]
-    return sorted(rows, key=lambda row: not row.broken)
+    rows = [row for row in (parsed or {}).values() if row.name]
+    return sorted(rows, key=lambda row: not row.broken)[:DRILLS_MAX]
 
 
 def _decoded(content: bytes | None, kind: type[T]) -> T | None:

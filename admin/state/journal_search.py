@@ -54,10 +54,11 @@ class JournalSearches:
 
 
 class _Budget:
-    """How much may still be read."""
+    """How much may still be read, and whether something could not be."""
 
     def __init__(self) -> None:
         self.bytes_left = BYTES_MAX
+        self.has_skipped = False
 
 
 def search(directory: Path, address: str, account: str) -> SearchResult:
@@ -68,7 +69,7 @@ def search(directory: Path, address: str, account: str) -> SearchResult:
     try:
         files = find_files(directory)
     except OSError:
-        files = []
+        return SearchResult([], 0, False)
     for seen, file in enumerate(reversed(files), 1):
         for line in _matching(file, address, account, budget):
             found.append(line)
@@ -76,7 +77,7 @@ def search(directory: Path, address: str, account: str) -> SearchResult:
                 return SearchResult(_in_order(found), seen, False)
         if budget.bytes_left <= 0:
             return SearchResult(_in_order(found), seen, False)
-    return SearchResult(_in_order(found), len(files), True)
+    return SearchResult(_in_order(found), len(files), not budget.has_skipped)
 
 
 def _matching(file: JournalFile, address: str, account: str, budget: _Budget) -> Iterator[Line]:
@@ -92,7 +93,7 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
                         lines = decode_events(raw)
                         yield from (one for one in lines if _get_owner(one) == account and address in _named(one))
     except (OSError, EOFError, zlib.error):
-        return
+        budget.has_skipped = True
 
 
 def _get_owner(line: Line) -> str:

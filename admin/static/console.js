@@ -40,7 +40,7 @@
   document.body.addEventListener("htmx:before:swap", event => {
     const source = event.detail.ctx?.sourceElement;
     before = source === document.activeElement && source.closest("#more") ? rows().length : -1;
-    isStopping = Boolean(source?.closest("#more")?.contains(one("[data-remove]:focus")));
+    isStopping = Boolean(source?.closest("#more")?.contains(one("[data-stop]:focus")));
     if (source !== live) return;
     if (leaving() || (still() && !isWanted)) event.preventDefault();
     isWanted = false;
@@ -48,7 +48,7 @@
   document.body.addEventListener("htmx:after:swap", event => {
     const source = event.detail.ctx?.sourceElement;
     if (source === live) { fresh = Date.now(); follow(); select(); }
-    else if (isStopping) one("#more [data-remove]")?.focus({ preventScroll: true });
+    else if (isStopping) one("#more [data-stop]")?.focus({ preventScroll: true });
     else if (before >= 0 && rows().length > before) mark(before);
     document.dispatchEvent(new CustomEvent("fresh"));
   });
@@ -79,8 +79,13 @@
   });
 
   document.addEventListener("click", event => {
-    const button = event.target.closest("[data-remove]");
-    if (button) one(button.dataset.remove)?.remove();
+    const row = event.target.closest("[data-stop]")?.closest("tr");
+    if (!row) return;
+    // A new row, because the step that is on its way will replace the old one.
+    const stopped = document.createElement("tr");
+    stopped.appendChild(row.cells[0].cloneNode()).append(...one("[data-stopped]", row).children);
+    row.replaceWith(stopped);
+    one("a", stopped).focus();
   });
 
   // Rows: j and k walk, Enter opens, x selects. What is selected survives a refresh; the mark is where the focus is, and
@@ -138,6 +143,7 @@
     const acts = {
       "/": () => one("#find")?.focus(), g: () => { going = Date.now(); }, j: () => mark(at + 1), k: () => mark(Math.max(0, at - 1)),
       x: () => { const box = one("input[type=checkbox]", rows()[at] ?? document.createElement("i")); box?.click(); },
+      a: () => one(".selected [data-needs-choice]:enabled")?.focus(),
       r: () => { if (!one('[data-still="form"]')) { isWanted = true; refresh(); } }, "?": () => one("#help")?.showModal(),
     };
     if (acts[event.key]) { event.preventDefault(); acts[event.key](); }

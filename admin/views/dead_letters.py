@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import TypeVar
 
 import msgspec
 from aiohttp import web
 
-from cqs import ids
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
 from cqs.failure import Failure, read_failure
@@ -15,14 +16,17 @@ from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
 from cqs.service.by_id import Change
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.peek import Filter, Peeked, oldest
+from cqs.service.peek import Filter, Peeked, browse
 from cqs.store.interface import MoveTask
 
 from ..context import RequestContext
+from ..forms.filter import MessageFilter
 from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.queue_list import QueueListOptions, find
+from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
+from .messages import read_cursor
 from .new_queue import NAMES_MAX
 from .queues import build_rows
 
@@ -32,6 +36,7 @@ GROUPS_MAX = 30
 TURN_BYTES = 100_000
 TASKS_SHOWN = 5
 QUEUES_MAX = 200
+T = TypeVar("T")
 
 
 class DeadLetter(msgspec.Struct, frozen=True):
@@ -45,11 +50,6 @@ class DeadLetter(msgspec.Struct, frozen=True):
     @property
     def failure(self) -> Failure:
         return read_failure(self.found.message.attributes)
-
-    @property
-    def address(self) -> str:
-        """Finds it without a search, unlike the id that it has kept."""
-        return ids.text_of(self.found.message.address)
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
@@ -74,13 +74,14 @@ async def show(context: RequestContext) -> web.StreamResponse:
         target = engine.registry.dead_letter_queue(queue)
         rows = await build_rows(context, [target] if target is not None else [])
         return context.page("no_dead_letters.html", queue=queue, tab="dead", target=target, row=next(iter(rows), None))
-    scanned, is_more = await context.console.result_cache.get(
-        ("letters", queue.storage_id),
+    scanned, after = await context.console.result_cache.get(
+        ("letters", queue.storage_id, read_cursor(context)),
         lambda: _scan(context, queue),
         is_fresh=not context.is_refresh,
         weigh=lambda scanned: sum(cost(one.found.message) for one in scanned[0]),
     )
-    chosen = _matching(context, scanned)
+    chosen = await _matching(context, scanned)
+    letters, pages = paged(chosen, context.number("page", 1, 1, SCANNED_MAX), SHOWN_MAX)
     return context.page(
         "dead_letters.html",
         queue=queue,
@@ -90,11 +91,13 @@ async def show(context: RequestContext) -> web.StreamResponse:
         sources=sources,
         groups=_groups(context, scanned),
         has_jobs=any(one.kind.task for one in scanned),
-        letters=chosen[:SHOWN_MAX],
+        letters=letters,
+        pages=pages,
+        group_count=len({one.kind for one in scanned}),
         matched=len(chosen),
         scanned=len(scanned),
-        is_more=is_more,
-        shown_max=SHOWN_MAX,
+        further="" if after is None else context.here(after=str(after), page=""),
+        is_continued=read_cursor(context) is not None,
         asked={name: context.query(name) for name in ("text", "from", "shape", "error")},
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
         tasks=await _tasks(context, queue),
@@ -116,41 +119,46 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
 
 async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
     """The dead letters that match the URL, among those that the page scans; and whether it leaves some unscanned."""
-    scanned, is_more = await _scan(context, queue)
-    return _matching(context, scanned), is_more
+    scanned, after = await _scan(context, queue)
+    return await _matching(context, scanned), after is not None or read_cursor(context) is not None
 
 
 def text_filter(text: str) -> Filter:
-    return Filter(text=text or None)
+    return MessageFilter(search=text or None)
 
 
-def _matching(context: RequestContext, scanned: list[DeadLetter]) -> list[DeadLetter]:
+async def _matching(context: RequestContext, scanned: list[DeadLetter]) -> list[DeadLetter]:
     wanted, chosen = text_filter(context.query("text")), [context.query(name) for name in ("from", "shape", "error")]
-    return [one for one in scanned if one.kind.is_alike(*chosen) and wanted.matches(one.found.message)]
+    alike = [one for one in scanned if one.kind.is_alike(*chosen)]
+    return [one async for one in _take_turns(alike, lambda one: one.found) if wanted.matches(one.found.message)]
 
 
-async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
-    """Everything shown about a message is computed once, yielding to the event loop between large ones: bodies are
-    untrusted, and parsing megabytes of JSON takes time."""
-    found, is_more = await oldest(context.console.engine, queue, State.READY, SCANNED_MAX)
-    letters: list[DeadLetter] = []
+async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], int | None]:
+    """Reads and classifies the dead letters at the URL's cursor. Also returns the next cursor; None = the end."""
+    page = await browse(context.console.engine, queue, State.READY, SCANNED_MAX, read_cursor(context))
+    letters = [
+        DeadLetter(one, classify(one.message), explain(one.message), arrived_ms(one.message))
+        async for one in _take_turns(page.found, lambda one: one)
+    ]
+    return letters, page.after
+
+
+async def _take_turns(items: Iterable[T], get_found: Callable[[T], Peeked]) -> AsyncIterator[T]:
+    """Yields the items, and lets other tasks run between large messages: parsing megabytes of JSON takes time."""
     size = 0
-    for one in found:
-        message = one.message
-        why = explain(message, context.console.engine.registry)
-        letters.append(DeadLetter(one, classify(message), why, arrived_ms(message)))
-        size += message.weight
+    for item in items:
+        yield item
+        size += get_found(item).message.weight
         if size >= TURN_BYTES:
             size = 0
             await asyncio.sleep(0)
-    return letters, is_more
 
 
 def _groups(context: RequestContext, scanned: list[DeadLetter]) -> list[tuple[Group, str]]:
     """Each group with the address that shows only that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
     return [
-        (one, context.here(**{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
+        (one, context.here(page="", **{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
         for one in groups
     ]
 

@@ -31,7 +31,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     try:
         found = await _found(context, queue)
     except ResourceNotFound as error:
-        return await _gone(context, queue, str(error))
+        return await _gone(context, queue, error)
     message = found.message
     envelope = read_envelope(message.body)
     recent_events = context.console.recent_events
@@ -114,7 +114,7 @@ def _acts(context: RequestContext, queue: Queue, found: Peeked) -> Snippets:
     return labelled_snippets(context, *acts)
 
 
-async def _gone(context: RequestContext, queue: Queue, problem: str) -> web.StreamResponse:
+async def _gone(context: RequestContext, queue: Queue, error: ResourceNotFound) -> web.StreamResponse:
     address = context.parts["message"][:ID_LENGTH_MAX].lower()
     number = ids.parse(address)
     history = context.console.recent_events.history(queue, number) if number is not None else []
@@ -127,7 +127,8 @@ async def _gone(context: RequestContext, queue: Queue, problem: str) -> web.Stre
         address=address,
         history=history,
         names=await context.names(),
-        problem=problem,
+        problem=error.text,
+        doubt=error.hint,
     )
 
 

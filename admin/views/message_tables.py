@@ -84,7 +84,7 @@ def _row(one: Peeked) -> tuple[object, ...]:
     message = one.message
     due = iso(one.visible_ms) if one.visible_ms else ""
     fields = (message.message_id, one.state.value, message.group or "", iso(message.sent_ms), due)
-    return (*fields, one.receive_count, message.size, message.sender_id, message.body, *_describe_job(message))
+    return (*fields, one.total_receives, message.size, message.sender_id, message.body, *_describe_job(message))
 
 
 def _describe_job(message: Message) -> tuple[object, ...]:

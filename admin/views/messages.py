@@ -90,7 +90,7 @@ def _snippets(context: RequestContext, queue: Queue, state: State) -> Snippets:
     look: dict[str, object] = {"QueueUrl": url, "State": state.value}
     if text := context.query("text"):
         look["ContainsText"] = text
-    acts: list[tuple[str, str, Params]] = [("Look", "PeekMessages", look)]
+    acts: list[tuple[str, str, Params]] = [("Look for it as text" if "=" in text else "Look", "PeekMessages", look)]
     if state is State.READY:
         acts.append(("Receive", "ReceiveMessage", {"QueueUrl": url, "MaxNumberOfMessages": 10}))
     elif state is State.IN_FLIGHT:
@@ -114,7 +114,7 @@ def read_state(context: RequestContext) -> State:
 async def _step(context: RequestContext, queue: Queue, state: State) -> Step:
     loop = asyncio.get_running_loop()
     give_up = loop.time() + STEP_S_MAX
-    seen, after = context.number("seen", 0, 0, SCAN_LIMIT), _read_cursor(context)
+    seen, after = context.number("seen", 0, 0, SCAN_LIMIT), read_cursor(context)
     wanted = read_filter(context)
     is_filtered = is_filtering(context)
     found: list[Peeked] = []
@@ -146,7 +146,8 @@ async def _step(context: RequestContext, queue: Queue, state: State) -> Step:
     )
 
 
-def _read_cursor(context: RequestContext) -> int | None:
+def read_cursor(context: RequestContext) -> int | None:
+    """Returns where the URL continues a list; None = at its start."""
     text = context.query("after")
     return int(text) if text.isascii() and text.isdigit() and len(text) <= _AFTER_DIGITS_MAX else None
 

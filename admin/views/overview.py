@@ -1,4 +1,4 @@
-"""The overview page: alarms, totals, charts and the fullest queues."""
+"""The overview page: alarms, totals, the growing and the fullest queues, and charts."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from cqs.node import statistics
 from ..context import RequestContext
 from ..queries.alarms import (
     SHOWN_MAX,
+    build_trend_alarm,
     find_alarms,
     find_audit_alarms,
     find_cluster_alarms,
@@ -19,6 +20,7 @@ from ..queries.alarms import (
     find_topic_alarms,
 )
 from ..queries.queue_list import fullest
+from ..queries.trends import list_growing
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import Snippets, snippets
 from ..state.probes import locate_nodes
@@ -55,22 +57,27 @@ async def show(context: RequestContext) -> web.StreamResponse:
     parts = list(
         find_cluster_alarms(context, locate_nodes(context.console.engine.cluster.datacenter, nodes or (), remote))
     )
+    growing, unchecked = list_growing(context.console.engine, context.account)
     alarms = sorted(
         [
             *find_alarms(context, problem, parts),
+            *(build_trend_alarm(context, queue, trend) for queue, trend in growing),
             *await find_shard_alarms(context),
             *await find_topic_alarms(context),
             *await find_audit_alarms(context),
         ]
     )
     totals = compute_totals(context)
-    top = fullest(context.console.engine, context.account, TOP_MAX)
+    top = {queue.uid: queue for queue, _ in growing}
+    top |= {queue.uid: queue for queue in fullest(context.console.engine, context.account, TOP_MAX)}
     return context.page(
         "overview.html",
         figures=totals,
         alarms=alarms[:SHOWN_MAX],
         more_alarms=len(alarms) - SHOWN_MAX,
-        rows=await build_rows(context, top),
+        rows=await build_rows(context, list(top.values())[:TOP_MAX]),
+        has_growing=bool(growing),
+        unchecked=unchecked,
         range=parse_range(context.query("range")),
         ranges=RANGE_NAMES,
         accounts=list_accounts(context),

@@ -27,6 +27,7 @@ from ..queries.queue_list import (
     read_columns,
     read_options,
 )
+from ..queries.trends import Trend, find_trend
 from ..render.paging import paged
 from ..snippets import snippets
 
@@ -43,6 +44,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """"" = the cache does not respond; "idle" = absent, and taken for empty."""
     is_dirty: bool
     """The store answers receives until the cache is repaired."""
+    trend: Trend | None
     in_rate: float
     out_rate: float
     sent: list[float | None]
@@ -98,6 +100,7 @@ def _build_row(context: RequestContext, queue: Queue, sight: Sight | None) -> Ro
         counts=sight.counts if sight is not None and residency != Residency.ABSENT else None,
         residency=residency,
         is_dirty=any(shard_of(shard) in engine.coherence.dirty for shard in shards),
+        trend=find_trend(engine, queue) if residency == Residency.READY else None,
         in_rate=in_rate,
         out_rate=out_rate,
         sent=sent,

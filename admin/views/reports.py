@@ -61,6 +61,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     return context.page(
         "reports.html",
         listing=listing,
+        is_cut=reports.is_cut(listing.files),
         directory=str(directory or ""),
         live=live,
         statement=statement,
@@ -112,6 +113,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         is_text=is_text,
         is_cut=len(content) > SHOWN_AS_TEXT_MAX,
         drills=parse_drills(content) if file == DRILLS else [],
+        findings_max=reports.FINDINGS_MAX,
         findings=[one for one in parse_findings(figures) if context.viewer.sees(one.queue.account)],
     )
 

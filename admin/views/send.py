@@ -54,7 +54,7 @@ async def edit(context: RequestContext) -> web.StreamResponse:
         target=target,
         is_original_deleted=not is_copy,
     )
-    return _page(context, queue, fields, original=message.message_id)
+    return _page(context, queue, fields, original=context.parts["message"])
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:

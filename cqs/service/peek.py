@@ -90,6 +90,16 @@ class Peeked(msgspec.Struct, frozen=True):
     first_receive_ms: int
     shard: int = 0
 
+    @property
+    def address(self) -> str:
+        """The text by which `find` finds it at any depth. The id that a moved message has kept needs a search."""
+        return ids.text_of(self.message.address)
+
+    @property
+    def total_receives(self) -> int:
+        """Its receives here and in the queues that it came from, as ApproximateReceiveCount counts them."""
+        return self.message.earlier_receives + self.receive_count
+
 
 class PeekPage(msgspec.Struct, frozen=True):
     """`after` continues it; None = there are no more."""
@@ -181,13 +191,17 @@ async def collect(engine: Engine, queue: Queue, states: Sequence[State]) -> tupl
 
 
 async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tuple[list[Peeked], bool]:
-    """The first `count` messages in that state, or those of the first BROWSES_MAX pages, and whether there are more.
-    Their bodies are in memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable,
-    StoreUnavailable."""
+    """Returns the messages of the first page of `browse`, and whether there are more."""
+    page = await browse(engine, queue, state, count)
+    return page.found, page.after is not None
+
+
+async def browse(engine: Engine, queue: Queue, state: State, count: int, after: int | None = None) -> PeekPage:
+    """Reads the next `count` messages in that state, or those of BROWSES_MAX pages of the cache. Their bodies are in
+    memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable, StoreUnavailable."""
     await _fill(engine, queue)
     found: list[Peeked] = []
     size = 0
-    after: int | None = None
     for _ in range(BROWSES_MAX):
         page, shards = await shard_pages.browse(engine, queue, state, after, count - len(found))
         placed = list(zip(page.entries, shards, strict=True))
@@ -196,11 +210,12 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
             found += loaded
             size += sum(one.message.weight for one in loaded)
             if size >= PAGE_BYTES_MAX:
-                return found, True
+                end = start + READ_AT_ONCE
+                return PeekPage(found, len(found), page.after if end >= len(placed) else page.after_entry(end - 1))
         after = page.after
         if after is None or len(found) >= count:
             break
-    return found, after is not None
+    return PeekPage(found, len(found), after)
 
 
 async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool = False) -> Peeked:

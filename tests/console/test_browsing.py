@@ -143,6 +143,6 @@ async def test_the_workshop_and_the_groups_look_at_what_stands_first(
 
     workshop, page = await desk.get(f"{ORDERS}/dead-letters"), await desk.get(ORDERS)
 
-    assert f"of {LONG:,} that match" in workshop.words
+    assert f"100 of {LONG:,} Next" in workshop.words
     assert "among the first 2,000 ready and in flight" in page.words
     assert server.ran["scan"] == 0

@@ -79,7 +79,7 @@ async def test_the_list_of_dead_letter_queues_says_whose_they_are(desk: Desk, de
 async def test_each_letter_says_why_it_is_there(desk: Desk, dead: Queue) -> None:
     page = await desk.get(f"{DEAD}/dead-letters")
 
-    for why in ("no such customer", "Received more than once from orders.", "bounced"):
+    for why in ("no such customer", "Received once before it left orders.", "bounced"):
         assert why in page.words
 
 
@@ -216,7 +216,7 @@ async def test_a_message_that_was_sent_to_the_dead_letter_queue_says_so(desk: De
     await desk.bench.send(dead, "by hand")
 
     message = (await there(desk, dead))[-1].message
-    assert explain(message, desk.bench.engine.registry) == "It was sent directly to this queue."
+    assert explain(message) == "It was sent directly to this queue."
 
 
 async def test_letters_are_told_apart_by_the_error_that_they_tell_of(desk: Desk, dead: Queue) -> None:

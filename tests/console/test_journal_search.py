@@ -65,7 +65,9 @@ def test_a_damaged_file_hides_no_other(folder: Path) -> None:
     )
     (folder / build_name("n1", "0123456789abc", 1_790_000_000_000, 4)).write_bytes(MESSAGE.encode() + b"\n\xff\n")
 
-    assert len(search(folder, MESSAGE, ACCOUNT).lines) == 3
+    found = search(folder, MESSAGE, ACCOUNT)
+
+    assert (len(found.lines), found.is_whole) == (3, False)
 
 
 def test_others_of_the_same_line_are_not_found(tmp_path: Path) -> None:

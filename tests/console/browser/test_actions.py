@@ -138,7 +138,7 @@ def test_messages_are_found_edited_and_deleted(eye: Eye, sqs: Any) -> None:
     for number in range(3):
         sqs.send_message(QueueUrl=url, MessageBody=f"brokne {number}")
     page = eye.open(own("mended", "/messages"))
-    page.get_by_label("Body contains").fill("KNE 1")
+    page.get_by_label("Search messages").fill("KNE 1")
     page.get_by_role("button", name="Find").click()
     expect(page.locator("tbody tr[data-row]")).to_have_count(1)
 
@@ -191,7 +191,7 @@ def test_dead_letters_go_back(eye: Eye, sqs: Any) -> None:
         sqs.receive_message(QueueUrl=chores, MaxNumberOfMessages=10, VisibilityTimeout=0)
 
     page = eye.open(own("chores-dead", "/dead-letters"))
-    expect(page.locator("tbody tr[data-row]").first).to_contain_text("Received more than once from chores.")
+    expect(page.locator("tbody tr[data-row]").first).to_contain_text("Received once before it left chores.")
     page.locator("input[name=chosen]").first.check()
     page.get_by_role("button", name="Redrive 1 selected").click()
     expect(page.locator("#live h2").first).to_have_text("1 of 1 moved")

@@ -1,4 +1,4 @@
-"""An administrator adds and removes Redis servers of a real cluster."""
+"""An administrator adds and removes Redis servers of a real cluster, and finds its growing queue."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import boto3
 import pytest
 from playwright.sync_api import expect
 
 from cqs.store.cassandra import schema
 from tests.cassandra_server import Ring, options_of
-from tests.console.browser.eye import Eye
+from tests.console.browser.eye import DESK, PHONE, Eye
 from tests.console.browser.test_actions import flash
+from tests.console.browser.world import make_queue, send
 from tests.integration.test_redis_servers import Cluster, name_of, running_cluster
 from tests.needs import needs
 
@@ -22,11 +24,33 @@ pytestmark = [needs("chromium", "java", "mvn", "redis-server"), pytest.mark.exte
 
 @pytest.fixture
 def cluster(cassandra_ring: Ring, tmp_path: Path) -> Iterator[Cluster]:
-    keyspace = options_of(cassandra_ring, "test_browser")
+    keyspace = options_of(cassandra_ring, tmp_path.name)  # It keeps the list of Redis servers, so tests share none.
     with ThreadPoolExecutor() as pool:  # this thread runs Playwright's event loop
         pool.submit(asyncio.run, schema.apply(keyspace, {})).result()
     with running_cluster(keyspace, tmp_path) as cluster:
         yield cluster
+
+
+def test_a_growing_queue_is_found_by_a_node_without_its_traffic(cluster: Cluster, look: Callable[..., Eye]) -> None:
+    busy, idle = (node.endpoint for node in cluster.nodes)
+    sqs = boto3.Session("AKIAROOT", "secret-of-root" * 2, region_name="us-east-1").client("sqs", endpoint_url=busy)
+    *others, growing = [make_queue(sqs, f"team-{number}") for number in range(30)]
+    for url in others[:9]:
+        send(sqs, url, ["waiting"] * 300)
+    page = look(base=idle).open("/")
+
+    for _ in range(150):
+        send(sqs, growing, ["order"] * 3)
+        (message,) = sqs.receive_message(QueueUrl=growing, WaitTimeSeconds=20)["Messages"]
+        sqs.delete_message(QueueUrl=growing, ReceiptHandle=message["ReceiptHandle"])
+        page.wait_for_timeout(1_000)
+        if page.get_by_text("team-29 is growing by").count():
+            break
+
+    for name, eye in (("idle", look(DESK, base=idle)), ("busy", look(PHONE, base=busy))):
+        expect(eye.open("/").locator("tbody tr").first).to_contain_text("team-29 growing by")
+        expect(eye.page.get_by_text("is growing by")).to_have_count(1)
+        eye.picture(f"growing-{name}")
 
 
 def test_a_server_is_added_and_a_dead_one_removed(cluster: Cluster, look: Callable[..., Eye]) -> None:

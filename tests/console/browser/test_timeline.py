@@ -69,6 +69,20 @@ def test_the_keyboard_leads_from_the_live_audit_to_a_lost_message(audited, look,
 
 
 @needs("chromium", "npm")
+def test_the_tables_of_the_live_audit_fit_a_small_laptop(audited, look, size, theme):
+    eye = look((1040, size[1]), theme, base=audited)
+    page = eye.open("/reports")
+    find_wide = "all => all.filter(one => one.scrollWidth > one.clientWidth).map(one => one.ariaLabel)"
+    assert page.locator(".table").evaluate_all(find_wide) == []
+
+    page.locator(".timeline .violated").click()
+
+    expect(page.get_by_role("link", name=LOST_ID)).to_be_visible()
+    eye.picture(f"timeline-laptop-{theme}")
+    assert page.locator(".table").evaluate_all(find_wide) == []
+
+
+@needs("chromium", "npm")
 def test_a_column_of_the_report_shows_its_messages(audited, look, size, theme):
     eye = look(size, theme, base=audited)
     frame = eye.open("/reports/report.html").frame_locator("iframe")
