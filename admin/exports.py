@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from cqs.options.table import PAUSED
 from cqs.queue import Queue, name_of_arn
 from cqs.service.queue_attributes import to_attributes
 
@@ -77,8 +78,8 @@ def _declared(queue: Queue, home: str) -> str:
     attributes = {name: text for name, text in to_attributes(settings).items() if name != "RedrivePolicy"}
     if attributes:
         lines.append(f"attributes = {_table(attributes)}")
-    if queue.tags:
-        lines.append(f"tags = {_table(queue.tags)}")
+    if tags := {name: text for name, text in queue.tags.items() if name != PAUSED.name}:  # Each start would pause it.
+        lines.append(f"tags = {_table(tags)}")
     return "\n".join(lines) + "\n"
 
 

@@ -21,6 +21,7 @@ from .actions import (
     manage_tenants,
     manage_topics,
     manage_users,
+    pause_queue,
     publish,
     redrive,
     remove_queues,
@@ -48,6 +49,7 @@ from .views import (
     new_queue,
     nodes,
     overview,
+    pause,
     policy,
     queue,
     queues,
@@ -123,6 +125,9 @@ ROUTES: tuple[Page | Action, ...] = (
     Page(_QUEUE, queue.show),
     Page(_QUEUE + "/chart", chart.show_queue),
     Page("/chart", chart.show_node),
+    Page(_QUEUE + "/pause", pause.confirm, "PauseQueue"),
+    Action(_QUEUE + "/pause", pause_queue.pause, "PauseQueue"),
+    Action(_QUEUE + "/resume", pause_queue.resume, "ResumeQueue"),
     Page(_QUEUE + "/settings", settings.show),
     Action(
         _QUEUE + "/settings", change_settings.act, "SetQueueAttributes", settings.retry, bytes_max=SETTINGS_BYTES_MAX

@@ -21,7 +21,7 @@ from cqs.util.finding import Level
 from ..context import RequestContext
 from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
-from .queue_list import get_ring
+from .queue_list import get_counts, get_ring
 from .statements import is_stalled
 from .topics import list_troubled
 from .trends import Trend, find_trend
@@ -31,6 +31,7 @@ LABEL_MAX = 100
 ERROR_SHARE_MAX = 0.05
 ERRORS_MIN = 5
 RETENTION_SHARE_MAX = 0.75
+PAUSED_RETENTION_SHARE_MAX = 0.5
 UNREAD_MS_MAX = 300_000
 RECENT_MINUTES = 10
 IN_FLIGHT_SHARE_MAX = 0.8
@@ -48,7 +49,7 @@ class Alarm(msgspec.Struct, frozen=True, order=True):
 
     @property
     def kind(self) -> str:
-        return {DANGER: "danger", WARNING: "flight", NOTICE: "good"}[self.level]
+        return {DANGER: "danger", WARNING: "flight", NOTICE: ""}[self.level]
 
 
 def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alarm]) -> list[Alarm]:
@@ -66,6 +67,7 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
         if _is_suspect(depth, now_ms, in_flight_max) and depth.name.account == context.account:
             found += _queue_alarms(context, depth)
     found += _failed_moves(context)
+    found += _pauses(context, context.console.engine.registry.of_account(context.account))
     found += _stalls_and_losses(context, lambda name: name.account == context.account)
     return sorted(found)
 
@@ -90,6 +92,7 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     """The alarms of one queue's messages, for its own page."""
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
+    found += _pauses(context, [queue])
     if trend := find_trend(context.console.engine, queue):
         found.append(build_trend_alarm(context, queue, trend))
     return sorted([*found, *(_queue_alarms(context, depth) if depth else ())])
@@ -101,6 +104,23 @@ def build_trend_alarm(context: RequestContext, queue: Queue, trend: Trend) -> Al
     change = f"from {number(trend.first)} to {number(trend.last)} in {duration(1_000 * trend.span_s)}"
     text = f"{queue.name} {verb} {trend.describe()}: its ready messages went {change}."
     return Alarm(level, -1e12 - trend.per_minute, text, context.links.queue(queue), "Look")
+
+
+def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]:
+    """Yields a notice for each paused queue, or an alarm if its messages are about to expire during the pause."""
+    now_ms = context.now_ms
+    for queue in queues:
+        if not queue.is_paused(now_ms):
+            continue
+        path, retention_ms = context.links.queue(queue), queue.settings.retention_ms
+        age_ms = now_ms - (get_counts(context.console.engine, queue).oldest_ms or now_ms)
+        left_ms = max(0, retention_ms - age_ms)
+        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms and queue.is_paused(now_ms + left_ms):
+            text = f"{queue.name} is still paused: its oldest message expires in {duration(left_ms)}."
+            yield Alarm(DANGER, -1e14, text, path, "Resume it")
+        else:
+            end = f"for another {duration(queue.resumes_ms - now_ms)}" if queue.resumes_ms else "until it is resumed"
+            yield Alarm(NOTICE, -1e18, f"{queue.name} is paused {end}, and delivers nothing.", path, "Look")
 
 
 def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
@@ -236,7 +256,8 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
         left = duration(max(0, depth.retention_ms - age_ms))
         text = f"{queue.name}: its oldest message expires in {left}, when its retention ends."
         yield Alarm(DANGER, -float(age_ms), text, context.links.queue(queue, "messages"), "Look")
-    if not depth.is_dead_letter and counts.ready and age_ms > UNREAD_MS_MAX and not _is_read(context, queue):
+    is_waiting = counts.head_ms is not None and context.now_ms - counts.head_ms > UNREAD_MS_MAX
+    if is_waiting and not (depth.is_dead_letter or queue.is_paused(context.now_ms) or _is_read(context, queue)):
         left = counted(counts.ready, "message waits", "messages wait")
         text = f"{queue.name}: nobody has received from it in the last ten minutes, and {left}."
         yield Alarm(WARNING, -float(age_ms) / 1e3, text, context.links.queue(queue), "Look")

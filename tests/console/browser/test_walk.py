@@ -47,6 +47,7 @@ MORE = (
     f"/q/{ACCOUNT}/jobs/workers",
     f"/q/{ACCOUNT}/jobs/tenant?tenant=acme",
     f"/q/{ACCOUNT}/jobs/tenant/purge?tenant=acme",
+    f"/q/{ACCOUNT}/jobs/pause",
     f"/q/{ACCOUNT}/hostile",
     f"/q/{ACCOUNT}/hostile/messages",
     f"/q/{ACCOUNT}/hostile/settings",
