@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
+from typing import NamedTuple
 
 import msgspec
 
@@ -150,10 +151,17 @@ PERMISSION_OF = {
 """The permission on the queue that each change needs."""
 
 
+class Miss(NamedTuple):
+    """A message that was not changed. If `is_sure`, it is gone or in another state; otherwise the search gave up."""
+
+    message_id: str
+    is_sure: bool
+
+
 async def change(
     engine: Engine, queue: Queue, message_ids: Sequence[str], what: Change, sender_id: str, hide_ms: int = 0
-) -> list[str]:
-    """Returns the ids that were not changed: gone, or in another state. `sender_id` becomes the sender of messages that
+) -> list[Miss]:
+    """Changes messages, and returns those that it missed. `sender_id` becomes the sender of messages that
     are sent again; `hide_ms` applies to HIDE. DELETE and HIDE are idempotent; a hastened message no longer exists under
     its old id. Raises UnsupportedOperation; a failure before the first change as it is, and a later one as
     OutcomeUnknown, which says how many had been changed."""
@@ -161,14 +169,16 @@ async def change(
         raise UnsupportedOperation(
             f"{queue.name} is a FIFO queue, with one delay for all messages. Shorten its DelaySeconds instead."
         )
-    missed: list[str] = []
+    missed: list[Miss] = []
     for index, message_id in enumerate(message_ids):
         try:
             if not (what is Change.DELETE and await _discard_damaged(engine, queue, message_id)):
                 found = await find(engine, queue, message_id, is_acting=True)
                 await _change_one(engine, queue, found, what, sender_id, hide_ms)
-        except (ResourceNotFound, InvalidParameterValue):
-            missed.append(message_id)
+        except ResourceNotFound as error:
+            missed.append(Miss(message_id, is_sure=not error.hint))
+        except InvalidParameterValue:
+            missed.append(Miss(message_id, is_sure=True))
         except CqsError as error:
             if index == len(missed):
                 raise

@@ -111,10 +111,11 @@ class ChangeMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeMessagesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`missed` messages were gone, or in another state."""
+    """`missed` messages were gone or in another state, except the `uncertain` ones, whose search stopped early."""
 
     changed: int
     missed: list[str] = []
+    uncertain: list[str] = []
 
 
 class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):

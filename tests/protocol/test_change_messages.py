@@ -124,3 +124,10 @@ async def test_a_fifo_queues_messages_are_not_hastened() -> None:
 
     assert (code, "DelaySeconds" in words) == ("AWS.SimpleQueueService.UnsupportedOperation", True)
     assert await world.bench.stored(late) == [one]
+
+
+async def test_a_search_that_stops_early_says_so(monkeypatch) -> None:
+    world = await world_with("one", "two", "three")
+    monkeypatch.setattr("cqs.service.peek.SCAN_MAX", 1)
+
+    assert await change(world, "delete", NOBODY) == {"Changed": 0, "Missed": [NOBODY], "Uncertain": [NOBODY]}

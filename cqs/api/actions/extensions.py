@@ -130,11 +130,12 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
     hide_ms = 0
     if what is by_id.Change.HIDE:
         hide_ms = _hide_ms(request.visibility_timeout)
-    missed = await by_id.change(context.engine, queue, wanted, what, context.caller.sender_id, hide_ms)
+    misses = await by_id.change(context.engine, queue, wanted, what, context.caller.sender_id, hide_ms)
+    missed, uncertain = [one.message_id for one in misses], [one.message_id for one in misses if not one.is_sure]
     is_report = queue.name == worker_report.QUEUE and what is by_id.Change.DELETE  # Workers do so all the time.
     if not is_report and (changed := sorted({*wanted} - {*missed})):
         note(queue.arn, f"{what} {counted(len(changed), 'message')}: {', '.join(changed)}")
-    return ChangeMessagesResult(changed=len(wanted) - len(missed), missed=missed)
+    return ChangeMessagesResult(changed=len(wanted) - len(missed), missed=missed, uncertain=uncertain)
 
 
 async def health_check(context: Context, request: HealthCheckRequest) -> HealthCheckResult:

@@ -32,4 +32,5 @@ def command(session: Session, queue: str, what: str, message_ids: Sequence[str],
     )
     session.report(answer, answer["Changed"])
     if missed := answer.get("Missed"):
-        raise CallFailed(f"gone, or in another state: {', '.join(missed)}")
+        reason = "not found before the search stopped early" if answer.get("Uncertain") else "gone"
+        raise CallFailed(f"{reason}, or in another state: {', '.join(missed)}")
