@@ -57,6 +57,7 @@ from cqs.runtime import (
     wiring,
 )
 from cqs.runtime.banner import Banner, announce
+from cqs.runtime.disabled_routes import explain_disabled
 from cqs.runtime.identities import AuthServices, build_configured_cipher, load_identities
 from cqs.runtime.key_watch import KeyWatch
 from cqs.runtime.readiness import Readiness
@@ -571,6 +572,7 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         build_mounts=server.build_mounts,
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),
         front=wiring.console_url(config, "").removeprefix("/"),
+        disabled=explain_disabled(config),
     )
     site = process.extend_site(site)
     http = gateway.http if gateway else HttpServer(site, limits=wiring.build_http_limits(config))

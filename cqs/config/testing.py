@@ -1,7 +1,9 @@
-"""What the setting `testing` means for the other settings."""
+"""What the setting `testing` means for the other settings, and the routes that it adds."""
 
 from __future__ import annotations
 
+RESET_PATHS = ("/_cqs/reset", "/moto-api/reset", "/_localstack/state/reset")
+ADVANCE_PATH = "/_cqs/advance"
 REQUIRED: dict[str, object] = {"in_memory": True, "redis": [], "cassandra": [], "workers": 1}
 """Other backends would keep their contents through a reset, and have clocks of their own."""
 QUICK_RESET: dict[str, object] = {"console": False, "stop_timeout": "250ms"}

@@ -47,6 +47,7 @@ from cqs.metrics.declarations import (
     TAKEOVERS,
 )
 from cqs.runtime import identities, mounts, wiring
+from cqs.runtime.disabled_routes import explain_disabled
 from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
@@ -101,6 +102,7 @@ class Gateway:
             build_mounts=self._build_mounts,
             facts={"auth": config.security.auth, "role": "standby"},
             front=wiring.console_url(config, "").removeprefix("/"),
+            disabled=explain_disabled(config),
         )
         host = Host(self.peer_key, lambda: certificate.fingerprint if certificate else b"", self._is_serving)
         self.http = HttpServer(site, limits=self._limits, host=host if self.peer_key else None)

@@ -15,9 +15,8 @@ from aiohttp.typedefs import Handler
 from cqs.api.errors import HttpError
 from cqs.api.http.body import open_body
 from cqs.api.http.limits import HttpLimits
+from cqs.config.testing import ADVANCE_PATH, RESET_PATHS
 
-RESET_PATHS = ("/_cqs/reset", "/moto-api/reset", "/_localstack/state/reset")
-ADVANCE_PATH = "/_cqs/advance"
 _LIMITS = HttpLimits(body_bytes_max=1_000)
 _EMPTY = (b"", b"{}", b"null")
 _USAGE = 'Give the seconds once, and nothing else: as ?seconds=30 in the URL, or as {"seconds": 30} in the body.'

@@ -16,6 +16,7 @@ import pytest
 from aiohttp import test_utils
 from botocore.config import Config
 
+from cqs.client import CallFailed, Client
 from cqs.config import load
 from cqs.errors import ConfigError
 from cqs.testing import Server
@@ -142,8 +143,27 @@ def test_python_and_http_control_one_clock():
 
 
 def test_no_other_server_has_the_routes():
-    with serving("--in-memory") as served:
-        assert {post(served.endpoint, path)[0] for path in ROUTES} == {404}
+    remedies = dict.fromkeys(ROUTES, "--testing") | {
+        "/metrics": "--metrics",
+        "/jmx": "--metrics",
+        "/ADMIN/login": "--console",
+    }
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    with serving("--in-memory", "--no-console", "--no-metrics", "--strict", "--queues=metrics") as served:
+        for path, remedy in remedies.items():
+            for request in {}, {"method": "GET"}, {"body": "a=b", "headers": form}:
+                status, text = post(served.endpoint, path, **request)
+                assert status == 404 and remedy in text, (path, request)
+        assert post(served.endpoint, "/metrics", "Action=GetQueueUrl&QueueName=metrics", form)[0] == 200
+        with Client(served.endpoint) as client, pytest.raises(CallFailed, match="setting strict"):
+            client.call("HealthCheck")
+
+
+@pytest.mark.parametrize("path", ["/", "/admin", "/ADMIN", "/ADMIN/queues?page=2"])
+def test_a_browser_is_told_why_there_is_no_console(endpoint, path):
+    status, text = post(endpoint, path, headers={"Accept": "text/html"}, method="GET")
+
+    assert status == 404 and "--testing" in text and "--console" in text
 
 
 @pytest.mark.parametrize(

@@ -142,11 +142,23 @@ class Router:
         body = Body(request.content, self._limits, self._budget)
         try:
             whole = msgspec.structs.replace(exchange.request, body=await body.read())
+            if reason := self._explain_disabled(request, whole.body):
+                return Reply(404, [(b"Content-Type", b"text/plain; charset=utf-8")], f"{reason}\n".encode()), False
             return await self.site.dispatcher.dispatch(whole), False
         except HttpError as refused:
             return self.site.dispatcher.reject(refused, exchange.request), True
         finally:
             body.release()
+
+    def _explain_disabled(self, request: web.BaseRequest, body: bytes) -> str:
+        """Returns why the request's route is off, or "". A call of the API is let through, since its path may be that
+        of a queue named `metrics`."""
+        path = "/admin" if request.raw_path == "/" and _is_from_browser(request) else request.path
+        for prefix, reason in self.site.disabled.items():
+            if f"{path}/".startswith(f"{prefix}/"):
+                is_call = "X-Amz-Target" in request.headers or "Action" in request.query or b"Action=" in body
+                return "" if is_call else reason
+        return ""
 
     def _find_mount(self, path: str) -> str:
         """Its prefix, or "". A mount has the paths below its prefix, or those that match it if it has a `*`."""

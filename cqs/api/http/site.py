@@ -41,6 +41,8 @@ class Site:
     """They appear in /health."""
     front: str = ""
     """Where a browser at / or /admin is sent, relative to /."""
+    disabled: Mapping[str, str] = field(default_factory=dict)
+    """Why a route is off, by path prefix. A mount takes precedence."""
     is_shedding: Callable[[], bool] = bool
     """Whether even a successful call ends its connection."""
     on_stop: Callable[[], None] = lambda: None

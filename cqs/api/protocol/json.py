@@ -13,7 +13,7 @@ import msgspec
 
 from cqs.api import urls
 from cqs.api.errors import SerializationError, UnknownOperation, WireError
-from cqs.api.operations import BY_TARGET, Operation
+from cqs.api.operations import BY_TARGET, EXTENDED, Operation
 from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Reply, Request
 from cqs.errors import MissingParameter
@@ -44,6 +44,8 @@ class JsonCodec:
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
         if operation is None:
+            if head.get(b"x-amz-target") in EXTENDED:
+                raise UnknownOperation().hinted("The server's setting strict switches off the actions that AWS lacks.")
             raise UnknownOperation
         return operation, _read_input(operation, request) if request.given is None else request.given
 
