@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import inspect
 import math
+import warnings
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
@@ -19,6 +20,7 @@ from cqs.consumer.definitions.registry import SHARED, Registry, import_all
 from cqs.consumer.job import Failure, Job, JobResult, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
+from cqs.consumer.task import Task
 from cqs.consumer.transport.producer import TIMEOUT_S, Action, Producer
 from cqs.errors import ConfigError, CqsError
 
@@ -141,27 +143,47 @@ class App(Registry):
         return self._producer.send_all_sync(jobs, timeout)
 
     async def cancel(
-        self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
+        self,
+        id: str | None = None,
+        *,
+        key: str | None = None,
+        zone: str | None = None,
+        pool: str | None = None,
+        task: Task[..., Any] | str | None = None,
     ) -> str:
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
         "in_flight" if a worker has it and goes on. A job that has a new message or came through the outbox is searched
         for, in `zone` if that is given; "unknown" means that the pool was too deep, and the job may still run. Raises
         NotAPool, CallFailed, or the error of the outbox's database.
 
-        Pass `pool` if the job is not in the app's. A committed job that is still in the outbox is found only by its id.
+        Pass the job's `task`, or its name, if that has its own keys or pool. Tasks may use one key for different jobs,
+        so none is guessed: a key that is not found, and may be a task's, gives a warning.
+
+        Pass `pool` if the job is in another one. A committed job that is still in the outbox is found only by its id.
         """
         if self._may_be_in_outbox(id) or self.hooks.results:
-            return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool)
-        return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))
+            return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool, task=task)
+        key, zone, pool = self._resolve_key(task, key, zone, pool)
+        outcome = await self._producer.call(pool, _build_cancel(id, key, zone))
+        if outcome == "not_found" and task is None:
+            self._warn_of_task_keys(key)
+        return outcome
 
     def cancel_sync(
-        self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
+        self,
+        id: str | None = None,
+        *,
+        key: str | None = None,
+        zone: str | None = None,
+        pool: str | None = None,
+        task: Task[..., Any] | str | None = None,
     ) -> str:
         """As `cancel`, for code without an event loop."""
+        key, zone, pool = self._resolve_key(task, key, zone, pool)
         action = _build_cancel(id, key, zone)
 
         def cancel_in_pool(known: str | None) -> str:
-            return self._producer.call_sync(known or pool or self._pool, action)
+            return self._producer.call_sync(known or pool, action)
 
         results = self.hooks.results
         if id is not None and self._may_be_in_outbox(id):
@@ -171,8 +193,28 @@ class App(Registry):
         else:
             outcome = cancel_in_pool(None)
         if results and outcome == "cancelled":
-            results.record_cancelled(id, pool or self._pool, zone, key)
+            results.record_cancelled(id, pool, zone, key)
+        if outcome == "not_found" and task is None:
+            self._warn_of_task_keys(key)
         return outcome
+
+    def _resolve_key(
+        self, task: Task[..., Any] | str | None, key: str | None, zone: str | None, pool: str | None
+    ) -> tuple[str | None, str | None, str]:
+        """Returns the key, zone and pool with which the task would enqueue. Raises ValueError for an unknown task."""
+        if task is None:
+            return key, zone, pool or self._pool
+        if isinstance(task, Task):
+            zone, pool, task = zone or task._zone, pool or task._pool, task.name
+        if (handler := self._handlers.get(task)) is None:
+            raise ValueError(f"this App has no task called {task}")
+        return None if key is None else handler.qualify_key(key), zone, pool or handler.pool
+
+    def _warn_of_task_keys(self, key: str | None) -> None:
+        names = [name for name, handler in self._handlers.items() if handler.key_scope == "task"]
+        if key is not None and names and not any(key.startswith(f"{name}:") for name in names):
+            text = f"cancel found no job, but did not search the keys of {', '.join(names)}; say which with task="
+            warnings.warn(text, stacklevel=3)
 
     def _may_be_in_outbox(self, id: str | None) -> bool:
         """Not with the id of a message. An application's own outbox need not have `cancel`."""

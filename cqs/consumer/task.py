@@ -158,7 +158,7 @@ class Task(Generic[P, R]):
             trace=traces.describe_current_span(),
         )
         if self._key is not None:
-            job.key = f"{handler.name}:{self._key}" if handler.key_scope == "task" else str(self._key)
+            job.key = handler.qualify_key(self._key)
         if isinstance(self._when, datetime):
             job.at_ms = math.ceil(self._when.timestamp() * 1_000)
         elif self._when is not None:

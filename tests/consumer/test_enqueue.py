@@ -192,3 +192,22 @@ async def test_headers_add_up_and_arrive(app):
     await app.run_until_idle()
 
     assert got == [{"a": "1", "b": "2"}]
+
+
+@both_ways
+async def test_a_key_is_cancelled_in_the_scope_and_the_pool_of_its_task(app, is_blocking):
+    async def cancel(**given):
+        return app.cancel_sync(key="k", **given) if is_blocking else await app.cancel(key="k", **given)
+
+    one = app.task(name="a", key_scope="task")(note).with_options(zone="acme")
+    other = app.task(name="b", key_scope="task", pool="other")(note)
+    shared = app.task(note)
+    for task in one, other, shared:
+        await task.with_options(key="k").enqueue()
+
+    with pytest.warns(UserWarning, match="keys of a, b.*task="):
+        assert await cancel(zone="acme") == "not_found"
+    for task in one, "b", shared:
+        assert [await cancel(task=task), await cancel(task=task)] == ["cancelled", "not_found"]
+    with pytest.raises(ValueError, match="no task called c"):
+        await cancel(task="c")

@@ -137,6 +137,10 @@ class Handler:
         """Raises TypeError if the function's annotations can't be used."""
         _ = self._arguments
 
+    def qualify_key(self, key: str) -> str:
+        """Returns the key as the server knows it."""
+        return f"{self.name}:{key}" if self.key_scope == "task" else str(key)
+
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
         """Raises TypeError for arguments that a worker would refuse, or would get changed."""
         arguments = self._arguments

@@ -93,8 +93,8 @@ class Registry(ABC):
         workers skip a tick with CancelMessages, which only the pool's own account may call. If that fails, they log
         `tick_not_skipped`, and the tick may run late.
 
-        `name` and `pool` default to the function's name and the app's pool. With `key_scope="task"`, cancel a key as
-        TASK:KEY. With `key_until="started"`, two jobs with one key may run at once. Jobs beyond `concurrency` return to
+        `name` and `pool` default to the function's name and the app's pool. With `key_scope="task"`, `cancel` needs
+        the task. With `key_until="started"`, two jobs with one key may run at once. Jobs beyond `concurrency` return to
         the pool for up to a minute, which changes their order, so give a task with over 10,000 waiting jobs its own
         pool.
 
