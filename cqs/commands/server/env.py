@@ -10,12 +10,16 @@ from contextlib import closing
 import click
 
 from cqs.client import CallFailed
+from cqs.commands.aws_profile import has_credentials, read_profile
 from cqs.commands.endpoint import client_of
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
+from cqs.config.settings import Unset
 from cqs.identity import DEFAULT_ACCOUNT
 from cqs.runtime.sockets import local_url
 from cqs.util.terminal import escape_cell
 
+_DUMMY = "any"
+_REGION_VARIABLES = ("AWS_REGION", "AWS_DEFAULT_REGION")
 _KEY_NEEDED = (
     "the server checks signatures: export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY of a key from `cqs key add` or "
     "the console"
@@ -25,12 +29,17 @@ _KEY_NEEDED = (
 @click.command(cls=SettingsCommand)
 @with_settings
 @click.option("--sts", is_flag=True, help="Also send all STS calls here. Only GetCallerIdentity is answered.")
-def command(sts: bool, **given: object) -> None:
+@click.option(
+    "--keys/--no-keys",
+    default=None,
+    help="Replace your keys with dummy ones, or print none, as for an EC2 instance's role.",
+)
+def command(sts: bool, keys: bool | None, **given: object) -> None:
     """Print the environment variables that point AWS clients here: `eval $(cqs env)`.
 
     Reads the same settings as `cqs serve`, so give it the same --port or --config. It then tries the server, unless
-    that has a public_url, and says on standard error what is missing. A key is printed only for a server that accepts
-    any; otherwise yours stays.
+    that has a public_url, and says on standard error what is missing. Your own keys and region stay, whether they are
+    in variables or in your AWS profile. Without any, you get dummy keys if the server accepts them.
 
     AWS CLI 2 and all current SDKs read AWS_ENDPOINT_URL_SQS and AWS_ENDPOINT_URL_SNS; AWS CLI 1 does not and needs
     `aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...`.
@@ -41,22 +50,38 @@ def command(sts: bool, **given: object) -> None:
     exports = {"AWS_ENDPOINT_URL_SQS": endpoint, "AWS_ENDPOINT_URL_SNS": endpoint}
     if sts:
         exports["AWS_ENDPOINT_URL_STS"] = endpoint
-    exports |= {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
+    exports |= _choose_regions(region)
     is_open = config.security.auth == "open"
     if listening.public_url:
         missing = "" if is_open or os.environ.get("AWS_ACCESS_KEY_ID") else _KEY_NEEDED
     else:
         is_open, missing = _examine(endpoint, {**os.environ, **exports}, is_open)
-    if is_open:
+    notes = [missing]
+    if region is not Unset.REGION and exports.get("AWS_REGION", read_profile(os.environ).get("region")) != region:
+        notes.append(f"your own region stays; the server's ARNs have {region}")
+    if keys is None:
+        keys = os.environ.get("AWS_SECRET_ACCESS_KEY") == _DUMMY or not has_credentials(os.environ)
+        if is_open and not keys:
+            notes.append("your own AWS keys stay, so a client that ignores AWS_ENDPOINT_URL_SQS reaches AWS")
+    if is_open and keys:
         # A key that is no account id selects the server's own account, whichever that is.
         exports |= {
-            "AWS_ACCESS_KEY_ID": "any" if account == DEFAULT_ACCOUNT else account,
-            "AWS_SECRET_ACCESS_KEY": "any",
+            "AWS_ACCESS_KEY_ID": _DUMMY if account == DEFAULT_ACCOUNT else account,
+            "AWS_SECRET_ACCESS_KEY": _DUMMY,
         }
     for name, value in exports.items():
         click.echo(f"export {name}={shlex.quote(value)}")
-    if missing:
-        click.echo(f"cqs: {escape_cell(missing)}", err=True)
+    for note in filter(None, notes):
+        click.echo(f"cqs: {escape_cell(note)}", err=True)
+
+
+def _choose_regions(default: str) -> dict[str, str]:
+    """Returns variables that give each client a region, and change none that a client has. SDKs differ in which of the
+    two they read."""
+    own = {name: os.environ[name] for name in _REGION_VARIABLES if os.environ.get(name)}
+    if read_profile(os.environ).get("region"):
+        return own
+    return dict.fromkeys(_REGION_VARIABLES, next(iter(own.values()), default)) | own
 
 
 def _examine(endpoint: str, environ: Mapping[str, str], is_open: bool) -> tuple[bool, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 
 import pytest
@@ -15,6 +16,14 @@ from cqs.cli import cli
 from cqs.errors import InvalidClientTokenId, MissingAuthenticationToken
 from cqs.identity import Caller
 from tests.protocol.measured import measured
+
+
+@pytest.fixture(autouse=True)
+def _start_without_aws(monkeypatch, tmp_path):
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / ".aws").mkdir()
 
 
 async def env(port: int, *flags: str, key: str | None = None) -> tuple[dict[str, str], str]:
@@ -80,3 +89,36 @@ async def test_key_of_the_user_stays_if_the_server_checks_it(
 
     assert "AWS_ACCESS_KEY_ID" not in exports and "AWS_SECRET_ACCESS_KEY" not in exports
     assert ("`cqs key add`" in note, bool(note)) == (is_missing, is_missing)
+
+
+@pytest.mark.parametrize(
+    ("key", "flags", "is_printed"),
+    [("AKIAOWN", [], False), ("any", [], True), ("AKIAOWN", ["--keys"], True), (None, ["--no-keys"], False)],
+)
+async def test_own_keys_and_region_stay_on_an_open_server(monkeypatch, key, flags, is_printed):
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+    async with measured() as node:
+        exports, note = await env(node.door.port, "--region", "us-west-2", *flags, key=key)
+
+    assert ("AWS_ACCESS_KEY_ID" in exports, "AWS_SECRET_ACCESS_KEY" in exports) == (is_printed, is_printed)
+    assert exports["AWS_REGION"] == exports["AWS_DEFAULT_REGION"] == "eu-west-1"
+    assert "ARNs have us-west-2" in note
+
+
+@pytest.mark.parametrize(
+    ("profile", "file", "text", "printed"),
+    [
+        ("", "credentials", "[default]\naws_access_key_id = AKIAOWN", {"AWS_REGION"}),
+        ("", "config", "[default]\nregion = eu-west-1", {"AWS_ACCESS_KEY_ID"}),
+        ("work", "config", "[profile work]\nsso_account_id = 1\nregion = eu-west-1", set()),
+        ("", "config", "[profile work]\nrole_arn = a", {"AWS_REGION", "AWS_ACCESS_KEY_ID"}),
+        ("", "config", "no section", {"AWS_REGION", "AWS_ACCESS_KEY_ID"}),
+    ],
+)
+async def test_no_variable_hides_what_the_profile_has(monkeypatch, tmp_path, profile, file, text, printed):
+    monkeypatch.setenv("AWS_PROFILE", profile)
+    (tmp_path / ".aws" / file).write_text(text)
+    async with measured() as node:
+        exports, _ = await env(node.door.port)
+
+    assert exports.keys() & {"AWS_REGION", "AWS_ACCESS_KEY_ID"} == printed
