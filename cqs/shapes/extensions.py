@@ -9,7 +9,7 @@ import msgspec
 
 from cqs.shapes.batches import BatchResultErrorEntry
 from cqs.shapes.messages import MessageAttributeValue
-from cqs.shapes.queues import ListQueuesRequest
+from cqs.shapes.queues import ListQueuesRequest, ListQueuesResult
 from cqs.shapes.shape import Int32, Output, Shape
 
 _Count = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
@@ -276,3 +276,9 @@ class ListQueuesExtendedRequest(ListQueuesRequest, frozen=True, kw_only=True, gc
 
     containing_messages_only: bool = False
     complete: bool = False
+    other_accounts: bool = False
+
+
+class ListQueuesExtendedResult(ListQueuesResult, frozen=True, kw_only=True, gc=False):
+    other_accounts: list[str] | None = None
+    """It is absent unless the caller asked, and may know."""

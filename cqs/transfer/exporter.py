@@ -43,7 +43,7 @@ class AmbiguousQueue(CqsError):
 
 
 class Incomplete(CqsError):
-    """An export would lack messages."""
+    """An export would lack messages or accounts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +102,13 @@ class Exporter:
             encode_line(replace(end, digest=digest.hexdigest() if counts else "", checksum=checksum.hexdigest()))
         )
         return end
+
+    def list_other_accounts(self) -> list[str] | None:
+        """Returns the accounts whose queues and topics an export lacks, or None if the server does not tell."""
+        accounts: list[str] | None = self.client.call("ListQueues", MaxResults=1, OtherAccounts=True).get(
+            "OtherAccounts"
+        )
+        return accounts
 
     def _list_queues(self) -> list[str]:
         try:

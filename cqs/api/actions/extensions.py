@@ -4,6 +4,7 @@ limited to queues that hold messages."""
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 from cqs import digests, ids, limits, worker_report
 from cqs.api.actions import parameters, queues
@@ -14,6 +15,7 @@ from cqs.api.context import Context
 from cqs.cache.interface import State
 from cqs.changes.notes import note
 from cqs.errors import InvalidParameterValue, MissingParameter, UnsupportedOperation
+from cqs.identity import Mode, Role
 from cqs.message import format_sequence
 from cqs.node import drain, statistics
 from cqs.queue import Queue
@@ -32,6 +34,7 @@ from cqs.shapes.extensions import (
     HealthCheckRequest,
     HealthCheckResult,
     ListQueuesExtendedRequest,
+    ListQueuesExtendedResult,
     PeekedMessage,
     PeekMessagesRequest,
     PeekMessagesResult,
@@ -40,6 +43,7 @@ from cqs.shapes.extensions import (
 )
 from cqs.shapes.queues import ListQueuesResult
 from cqs.store.interface import Unreadable
+from cqs.topic import INTERNAL_ACCOUNTS
 from cqs.util.plural import counted
 
 _STATES = ", ".join(state.value for state in State)
@@ -169,7 +173,20 @@ async def get_node_statistics(context: Context, request: GetNodeStatisticsReques
 
 
 async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> ListQueuesResult:
-    """As on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list against the store."""
+    """As on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list against the store.
+    `OtherAccounts` adds those that have a queue or a topic, for a caller to whom the console shows all accounts."""
+    page, caller, store = await _list_own_queues(context, request), context.caller, context.engine.store
+    is_administrator = context.access.mode is Mode.OPEN or caller.role is Role.ADMINISTRATOR
+    if not (request.other_accounts and is_administrator and context.may_see_server()):
+        return page
+    accounts = {one.account for one in await store.list_names()}
+    with suppress(UnsupportedOperation):  # An older schema has no topics.
+        accounts |= {one.account for one in await store.list_topics()}
+    others = sorted(accounts - {caller.account, *INTERNAL_ACCOUNTS})
+    return ListQueuesExtendedResult(queue_urls=page.queue_urls, next_token=page.next_token, other_accounts=others)
+
+
+async def _list_own_queues(context: Context, request: ListQueuesExtendedRequest) -> ListQueuesResult:
     if request.complete and not request.next_token:
         try:
             await context.engine.coherence.registry_sync.load_missing(context.caller.account)

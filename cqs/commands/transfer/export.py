@@ -15,13 +15,17 @@ import click
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.errors import CqsError
-from cqs.transfer.exporter import AmbiguousQueue, Exporter
+from cqs.identity import ACCOUNT_ID
+from cqs.transfer.exporter import AmbiguousQueue, Exporter, Incomplete
 from cqs.util.private_file import replacing
 
 _DETAILS = """
 The command fails if a message is damaged or another data centre does not answer. It warns of whatever it leaves out,
 such as a pending webhook. A FIFO queue needs a temporary file as large as the queue. A --strict server can't export or
 import messages.
+
+An export holds one account. If the server has others, the command writes the file, names them, and fails; it only warns
+if your key is an account's id. A server that checks keys names them only to an administrator of its own account.
 
 The file has one JSON object on each line. Its Type is Export for the header, then Queue, Topic, Message or Copy, and
 End for the last line, which an interrupted export lacks. Messages look as ExportMessages returns them. The header's
@@ -36,8 +40,11 @@ has a Checksum of all others. If that is wrong, the import ends with a warning.
 @click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
 @click.option("--no-messages", is_flag=True, help="Only queues and topics; this works with any SQS server.")
 @click.option("--allow-incomplete", is_flag=True, help="Warn of messages that can't be exported, and go on.")
-def command(session: Session, queues: Sequence[str], path: str, no_messages: bool, allow_incomplete: bool) -> None:
-    """Write all queues and topics, or the named queues, and their messages as JSON lines, for `cqs import`.
+@click.option("--one-account", is_flag=True, help="Leave out other accounts on purpose.")
+def command(
+    session: Session, queues: Sequence[str], path: str, no_messages: bool, allow_incomplete: bool, one_account: bool
+) -> None:
+    """Write your account's queues and topics, or the named queues, and their messages, for `cqs import`.
 
     Nothing is received or changed. Every message that stays in its queue meanwhile is included, in any state, or the
     command fails. FILE is replaced only if it is an export, and only by a complete one. The passwords of webhooks are
@@ -51,12 +58,23 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
         plan = exporter.plan(queues, has_messages=not no_messages, has_passwords=_is_regular(path))
     except AmbiguousQueue as error:
         raise click.UsageError(str(error)) from error
+    others = [] if queues or one_account else exporter.list_other_accounts()
     with _writing(path) as file, showing_progress() as show:
         end = exporter.write(plan, file, show)
     if path != "-" and session.is_json:
         session.show_json(end.to_counts())
     else:
         click.echo(f"exported {end.describe()}", err=True)
+    if others is None:
+        session.warn("only your account was exported, and the server does not tell you whether it has others")
+    elif others:
+        text = (
+            f"the queues and topics of other accounts were not exported: {', '.join(others)}. Export and import each "
+            "with its own key, which on an open server is its id. --one-account leaves them out on purpose."
+        )
+        if not (allow_incomplete or ACCOUNT_ID.fullmatch(os.environ.get("AWS_ACCESS_KEY_ID", ""))):
+            raise Incomplete(text)
+        session.warn(text)
 
 
 def _check_replaceable(name: str) -> None:

@@ -230,3 +230,18 @@ async def test_a_fifo_queue_is_copied_with_its_shards_and_the_order_of_its_group
     copied = await receive_all(bench, bench.engine.registry.find(QueueName("111122223333", "steps.fifo")))
     found = [f"{one.shard}{one.message.body[1:]}" for one in copied]
     assert sorted(found, key=lambda one: one[0]) == sorted(f"{number % 4}{number:02}" for number in range(12))
+
+
+async def test_other_accounts_are_not_left_out_silently(shell: Shell, tmp_path: Path) -> None:
+    anybody, path = Shell(shell.node, "any"), str(tmp_path / "export")
+    assert "account" not in (await anybody.run("export")).stderr
+    await Shell(shell.node, "111122223333").text("create", "theirs")
+    await Shell(shell.node, "444455556666").text("topic", "create", "news")
+
+    assert "not exported: 111122223333, 444455556666." in await failure(anybody, "export", "-f", path)
+
+    assert (await shell.json("import", path))["Queues"] == 2
+    for warned in await shell.run("export"), await anybody.run("export", "--allow-incomplete"):
+        assert warned.exit_code == 0 and "111122223333" in warned.stderr
+    for meant in await anybody.run("export", "--one-account"), await anybody.run("export", "orders"):
+        assert meant.exit_code == 0 and "account" not in meant.stderr
