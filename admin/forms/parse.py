@@ -12,6 +12,7 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
+from cqs.config.units import convert_number
 from cqs.errors import CqsError
 
 FIELDS_MAX = 2_500
@@ -57,12 +58,12 @@ class Form:
         """Whether a checkbox is ticked."""
         return self._last.get(name, "") not in ("", "0", "false", "off")
 
-    def number(self, name: str, label: str, low: int, high: int, default: int | None = None) -> int:
+    def number(self, name: str, label: str, low: int, high: int, default: int | None = None, *, unit: str = "") -> int:
         """A whole number in a range. Raises BadInput."""
         text = self.word(name)
         if not text and default is not None:
             return default
-        digits = text.replace(",", "").replace(" ", "")
+        digits = convert_number(text, unit)
         if not (digits.isascii() and digits.isdigit() and len(digits) <= _DIGITS_MAX and low <= int(digits) <= high):
             raise BadInput(f"{label}: a whole number from {low:,} to {high:,} is needed.")
         return int(digits)

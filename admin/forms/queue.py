@@ -3,7 +3,7 @@
     "4 d"  ──read_settings───►  {"retention_ms": 345_600_000}  ──► queues.create / change_settings
     "4 d"  ◄─write_settings───  Settings(retention_ms=345_600_000)
 
-A duration is a number of seconds, or a number with s, m, h or d. Ranges are in `cqs.options.table`; the service
+Times and sizes are read by `cqs.config.units`. Ranges are in `cqs.options.table`; the service
 checks that the settings are consistent with each other, with the queue's type and with other queues.
 """
 
@@ -15,7 +15,8 @@ from collections.abc import Collection
 
 from cqs import limits
 from cqs.auth.policy import parser
-from cqs.options.kinds import SECONDS, SWITCH
+from cqs.config.units import convert_number
+from cqs.options.kinds import SECONDS, SWITCH, duration
 from cqs.options.table import ATTRIBUTES, BY_FIELD, QueueAttribute
 from cqs.queue import Queue, QueueName, Redrive, RedriveAllow, RedrivePermission, Settings
 
@@ -28,8 +29,6 @@ PERMISSIONS = (
     (RedrivePermission.DENY_ALL.value, "No queue"),
     (RedrivePermission.BY_QUEUE.value, "Only these queues"),
 )
-_UNITS = {"s": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400}
-_DURATION = re.compile(r"([0-9]{1,9})\s*(s|m|min|h|d)?", re.IGNORECASE)
 TAG_LINES_MAX = 200
 SETTINGS_BYTES_MAX = 1_000_000
 """The largest tags, twice (as shown and as entered), with every byte escaped."""
@@ -182,11 +181,10 @@ def _unquote(text: str) -> str:
 
 def read_duration(text: str, label: str, low_s: int, high_s: int) -> int:
     """Milliseconds. Raises BadInput."""
-    match = _DURATION.fullmatch(text.strip())
-    seconds = int(match[1]) * _UNITS[(match[2] or "s").lower()] if match else -1
-    if not low_s <= seconds <= high_s:
+    time_ms: int | None = duration(low_s, high_s).read(convert_number(text.strip(), SECONDS))
+    if time_ms is None:
         raise BadInput(f"{label}: {_shown(low_s)} to {_shown(high_s)} is needed, such as 90, 90 s, 15 m, 12 h or 4 d.")
-    return seconds * 1_000
+    return time_ms
 
 
 def may_own(viewer: Viewer, account: str) -> bool:
@@ -204,7 +202,7 @@ def _read(form: Form, one: QueueAttribute, default: str = "") -> object:
     elif kind.unit == SECONDS:
         text = str(read_duration(text, one.label, kind.low, kind.high) // 1_000)
     elif kind.unit:
-        text = str(form.number(one.field, one.label, kind.low, kind.high))
+        text = str(form.number(one.field, one.label, kind.low, kind.high, unit=kind.unit))
     return one.parse(text)
 
 

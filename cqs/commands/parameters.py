@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from cqs.config import values
+from cqs.config.units import convert_attributes
 from cqs.errors import InvalidParameterValue
 from cqs.options.kinds import SECONDS
 from cqs.options.table import ATTRIBUTES
@@ -56,7 +57,7 @@ def read_attributes(given: Sequence[str]) -> dict[str, str]:
 
 
 def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
-    """As `read_attributes`. Also, `-` stands for standard input, seconds may have a unit, and a policy that is no JSON
+    """As `read_attributes`. Also, `-` stands for standard input, numbers may have a unit, and a policy that is no JSON
     raises InvalidParameterValue with the position."""
     attributes = read_attributes(given)
     for name, value in attributes.items():
@@ -67,7 +68,7 @@ def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
         if name in _IN_SECONDS:
             value = str(Seconds(click.STRING).convert(value, click.Option(["--attribute"]), None))
         attributes[name] = _check_policy(name, value)
-    return attributes
+    return convert_attributes(attributes)
 
 
 def read_policy(name: str, given: str) -> str:

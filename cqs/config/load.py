@@ -101,6 +101,11 @@ def load_schema(
         parts[setting.section][setting.field] = (
             _read(setting, given[setting.name]) if setting.name in given else setting.default
         )
+    warnings += [
+        f'{name}: {one.value} ({one.origin}) means {one.value} bytes; add a unit, as in "{one.value}MB"'
+        for name, one in given.items()
+        if _lacks_unit(known[name], one.value)
+    ]
     built = {section: section_class(**parts[section]) for section, section_class in sections(schema)}
     account = parts[known["account"].section][known["account"].field] if "account" in known else ""
     queues = read_queues(queue_tables, f"file {path}", account, frozenset(known))
@@ -136,6 +141,13 @@ def _read(setting: Setting, given: Given) -> object:
         raise ConfigError(
             f"{setting.name}: {shown} ({given.origin}) can't be used; expected {setting.kind.expects}{cause}"
         ) from None
+
+
+def _lacks_unit(setting: Setting, value: object) -> bool:
+    """Tells whether a valid size without a unit is under a thousandth of the default, and so hardly meant as bytes."""
+    text, default = str(value).strip(), setting.default
+    is_bare = setting.kind.name == "size" and text.isdigit()
+    return is_bare and isinstance(default, int) and 0 < int(text) < default // 1_000
 
 
 def _lacks_quotes(setting: Setting, value: object) -> bool:

@@ -19,6 +19,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cqs.config.tables import Key, Table, check_distinct, read_tables
+from cqs.config.units import convert_attributes
 from cqs.errors import ConfigError
 from cqs.identity import ACCOUNT_ID
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
@@ -30,7 +31,11 @@ KEYS = {
         "1 to 80 letters, digits, - and _, ending in .fifo for a FIFO queue",
     ),
     "account": Key("", "Account that owns the queue. None: the setting account.", "twelve digits in quotes"),
-    "attributes": Key("", "Attributes, by their SQS names.", "a table of names and strings, numbers or booleans"),
+    "attributes": Key(
+        "",
+        "Attributes, by their SQS names. Times and sizes take units.",
+        "a table of names and strings, numbers or booleans",
+    ),
     "tags": Key("", "Tags of the queue.", "a table of names and strings, numbers or booleans"),
     "dead_letter": Key(
         "",
@@ -79,7 +84,7 @@ def _read_queue(table: Table, default_account: str) -> DeclaredQueue:
         table.read_text("name", QUEUE_NAME),
         table.origin,
         table.read_text("account", ACCOUNT_ID) or default_account,
-        table.read_texts("attributes"),
+        convert_attributes(table.read_texts("attributes")),
         table.read_texts("tags"),
         table.read_text("dead_letter", QUEUE_NAME),
         count,

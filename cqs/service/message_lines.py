@@ -19,6 +19,7 @@ from cqs import limits
 from cqs.errors import InvalidParameterValue
 from cqs.message import Attribute
 from cqs.service.message_rules import MessageInput, size_of
+from cqs.service.pools.rules import infer_type
 from cqs.util.json_syntax import find_mistake_in_line
 
 
@@ -114,7 +115,7 @@ def _parse_json(text: str) -> MessageInput:
 
 def _parse_json_attribute(name: str, given: str | _JsonAttribute) -> Attribute:
     if isinstance(given, str):
-        return parse_attribute(name, "String", given)
+        return parse_attribute(name, infer_type(name, given), given)
     if type(given.value) not in (str, int):
         raise InvalidParameterValue(f"The value of the attribute {name!r} must be a string or a number.")
     return parse_attribute(name, given.type, str(given.value))

@@ -19,10 +19,11 @@ When a client disconnects, its send still completes. A send cancelled by a stopp
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from time import perf_counter_ns
 
 import msgspec
+import structlog
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
@@ -162,7 +163,15 @@ def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> Messag
     now_ms = engine.clock.now_ms()
     pool_rules.check_message(given.attributes, queue.settings.retention_ms, now_ms)
     at_ms = pool_rules.read_deliver_at(given.attributes)
+    if at_ms in pool_rules.TIMES_IN_SECONDS:
+        _warn_of_seconds(queue.arn, now_ms // 60_000)
     return msgspec.structs.replace(given, delay_ms=max(at_ms - now_ms, given.delay_ms or 0)) if at_ms else given
+
+
+@lru_cache(maxsize=1_000)
+def _warn_of_seconds(arn: str, minute: int) -> None:
+    """Logs the warning, which the cache limits to one for each queue and minute."""
+    structlog.get_logger("cqs.pools").warning("deliver_at_in_seconds", queue=arn, reason=pool_rules.SECONDS_WARNING)
 
 
 def _route(

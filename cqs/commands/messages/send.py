@@ -16,6 +16,7 @@ from cqs.commands.server_command import Session, server_command
 from cqs.errors import CqsError, InvalidParameterValue
 from cqs.message import Attribute
 from cqs.service.message_lines import Line, LineFormat, batch_lines, parse_lines
+from cqs.service.pools import rules as pool_rules
 from cqs.util.plural import counted
 from cqs.util.text import read_lines
 
@@ -36,7 +37,7 @@ from cqs.util.text import read_lines
     "--attribute",
     multiple=True,
     metavar="NAME=VALUE",
-    help="A message attribute of type String; file://PATH reads the value.",
+    help="A message attribute: a String, or a Number where a pool needs one. file://PATH reads the value.",
 )
 @click.option("--delay", type=Seconds())
 @click.option("--group", metavar="ID", help="MessageGroupId.")
@@ -63,7 +64,8 @@ def command(
     if lines and not is_stdin:
         source = click.File("rb").convert(body or "", None, click.get_current_context())
     attributes = {
-        name: {"DataType": "String", "StringValue": value} for name, value in read_attributes(attribute).items()
+        name: {"DataType": pool_rules.infer_type(name, value), "StringValue": value}
+        for name, value in read_attributes(attribute).items()
     }
     common: dict[str, Any] = {"DelaySeconds": delay, "MessageGroupId": group, "MessageAttributes": attributes or None}
     url = session.client.queue_url(queue)
@@ -75,6 +77,8 @@ def command(
             _send_lines(session, url, _read_lines(source, name, LineFormat(line_format or "text")), common, dedup_id)
             return
         text = read_body(body)
+        if _is_in_seconds(attributes):
+            session.warn(pool_rules.SECONDS_WARNING)
         answer = session.client.call(
             "SendMessage", QueueUrl=url, MessageBody=text, MessageDeduplicationId=dedup_id, **common
         )
@@ -83,6 +87,13 @@ def command(
             raise
         raise error.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
     _report(session, answer, "the message")
+
+
+def _is_in_seconds(attributes: Mapping[str, Mapping[str, str]]) -> bool:
+    try:
+        return int(attributes[pool_rules.DELIVER_AT]["StringValue"]) in pool_rules.TIMES_IN_SECONDS
+    except (KeyError, ValueError):
+        return False
 
 
 def _report(session: Session, sent: Mapping[str, Any], what: str) -> None:
@@ -105,10 +116,13 @@ def _send_lines(
 ) -> None:
     """Sends in batches, up to a line that can't be read or to the end of a batch in which the server refused one. A
     failure says how many messages were sent."""
-    count = 0
+    count, is_warned = 0, False
     try:
         for batch in batch_lines(lines):
             entries = [_to_entry(line, common, dedup_id) for line in batch]
+            if not is_warned and any(_is_in_seconds(entry.get("MessageAttributes", {})) for entry in entries):
+                is_warned = True
+                session.warn(pool_rules.SECONDS_WARNING)
             answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
             for sent in answer.get("Successful", []):
                 _report(session, sent, f"line {sent['Id']}")

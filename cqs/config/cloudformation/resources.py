@@ -20,6 +20,7 @@ from cqs.config.cloudformation import sam
 from cqs.config.cloudformation.template import QUEUE, TOPIC, OtherService, Resource, Stack, Template, Unresolved, Value
 from cqs.config.foreign import FIFO, describe_ignored, to_dead_letter
 from cqs.config.topics import FILTER_SCOPES
+from cqs.config.units import convert_attributes
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, TOPIC_NAME
 from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.tag_names import PREFIX
@@ -142,7 +143,9 @@ class _Translation:
             with self._leaving_out(value, is_needed=name not in _WITHOUT_EFFECT):
                 is_for_fifo = name in FIFO_SWITCHES and not table["name"].endswith(FIFO)
                 if value.is_present() and not (is_for_fifo and value.document().lower() == "false"):
-                    table["attributes"][name] = value.document()
+                    table["attributes"][name] = text = value.document()
+                    if (plain := convert_attributes({name: text})[name]) != text:
+                        raise value.refuse(f"AWS takes only a plain number; write {plain}")
         elif name == "Tags":
             table["tags"], tags = {}, []
             with self._leaving_out(value, is_needed=value.mentions(f"^{PREFIX}")):

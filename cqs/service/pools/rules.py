@@ -19,6 +19,9 @@ POOL_TAG = POOL.name
 PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
 KEY_UNTIL, SEND_BEFORE = "cqs.key-until", "cqs.send-before"
 _TIME_MAX, _TIME_RULE = 1 << 48, "Must be a Number: a Unix time in whole milliseconds."
+TIMES_IN_SECONDS = range(10**9, 10**10)
+"""As seconds, these are the years 2001 to 2286."""
+SECONDS_WARNING = f"{DELIVER_AT} seems to be in seconds, but counts milliseconds, so it delays nothing"
 RETENTION_MARGIN_MS = 3_600_000
 """The least time that a message with DELIVER_AT has left to be processed."""
 TAGS = (POOL_TAG, *(one.name for one in POOL_TAGS))
@@ -91,6 +94,11 @@ def follows_received(attributes: Sequence[Attribute]) -> bool:
 def read_deliver_at(attributes: Sequence[Attribute]) -> int:
     """0 = it has none."""
     return _read_number(attributes, DELIVER_AT, 0, _TIME_MAX, _TIME_RULE)
+
+
+def infer_type(name: str, value: str) -> str:
+    """Returns the data type of an attribute that a person gives without one."""
+    return "Number" if name in (PRIORITY, DELIVER_AT, SEND_BEFORE) and value.isascii() and value.isdigit() else "String"
 
 
 def _read_priority(attributes: Sequence[Attribute]) -> int:
