@@ -29,7 +29,7 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
         *_port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
         _refusal(lambda: backends.build_backend(config, clock)),
-        await _late_refusal(_try_tracing(config)),
+        await _late_refusal(try_tracing(config)),
         _refusal(lambda: wiring.build_journal(config, clock))
         or _refusal(lambda: wiring.build_uploader(config, clock))
         or _probe_archive(config.journaling.journal_url),
@@ -124,7 +124,7 @@ async def _check_users_file(config: Config, stored: Identities, clock: Clock) ->
     return found + [(error if one.is_refusal else warning)("users_file", one.text, one.to_do) for one in differences]
 
 
-async def _try_tracing(config: Config) -> None:
+async def try_tracing(config: Config) -> None:
     tracing = wiring.build_tracing(config)
     if tracing is not None:
         await tracing.close()
@@ -132,13 +132,13 @@ async def _try_tracing(config: Config) -> None:
 
 async def _check_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[Finding]:
     try:
-        ignored = await _try_declared(loaded, stored, clock)
+        ignored = await try_declared(loaded, stored, clock)
     except CqsError as refused:
         return [_to_finding(refused)]
     return [warning("settings", text, "check that this is what you want") for text in ignored]
 
 
-async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[str]:
+async def try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[str]:
     """Creates or updates the declared queues and topics in memory, and returns the warnings. Raises ConfigError."""
     engine = await wiring.build_empty_engine(loaded.config, clock)
     for queue in stored:

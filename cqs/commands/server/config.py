@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import redirect_stdout
+from io import StringIO
+
 import click
 
+from cqs.clock import SystemClock
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
-from cqs.config import report
+from cqs.config import Config, Loaded, report
+from cqs.errors import CqsError
+from cqs.util.interrupt import loading
 
 
 @click.command(cls=SettingsCommand)
@@ -15,12 +22,32 @@ from cqs.config import report
 def command(form: str, **given: object) -> None:
     """Show every setting, its value and where it came from; secrets are masked.
 
-    Takes the flags of `cqs serve`, so you can check a command line before using it.
+    Takes the flags of `cqs serve`, so you can check a command line before using it. It then refuses what the start
+    would refuse, as far as that needs no port and no other server; `cqs doctor` checks those. With --format json, such
+    a refusal is only a warning.
     """
     if form == "markdown":
         click.echo(report.as_markdown(), nl=False)
         return
     loaded = load_settings(given)
     click.echo(report.as_json(loaded) if form == "json" else report.as_text(loaded))
-    for warning in loaded.warnings:
+    _warn(*loaded.warnings)
+    try:
+        _warn(*_try_start(loaded))
+    except CqsError as error:
+        if form != "json":  # Programs read settings that way, also where no server could start.
+            raise
+        _warn(f"a server would not start: {error}")
+
+
+def _try_start(loaded: Loaded[Config]) -> list[str]:
+    with loading():
+        from cqs.doctor.offline_start import try_start
+
+    with redirect_stdout(StringIO()):  # The trial's log is no part of the output.
+        return asyncio.run(try_start(loaded, SystemClock()))
+
+
+def _warn(*warnings: str) -> None:
+    for warning in warnings:
         click.echo(f"warning: {warning}", err=True)

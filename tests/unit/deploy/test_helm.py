@@ -16,6 +16,7 @@ from cqs.config.settings import settings
 from deploy.helm.manifests import CHART, EXAMPLES, MANIFESTS, REPOSITORY, render_manifests
 from spark_jobs import streaming
 from tests import launcher
+from tests.integration.certificates import make_certificate
 from tests.needs import absent
 from tests.sdk.toolchains import helm_folder, kubernetes_schemas_folder
 from tests.unit.sources import ROOT
@@ -65,7 +66,8 @@ SECRET = {
     "users.toml": "",
     "postgres": "postgresql://db.invalid/cqs",
     "metrics-token": "a" * 64,
-} | dict.fromkeys(("cert.pem", "key.pem", "tls.crt", "tls.key"), "")
+}
+TLS_FILES = {"cert.pem": "cert.pem", "key.pem": "key.pem", "tls.crt": "cert.pem", "tls.key": "key.pem"}
 
 
 @pytest.fixture(scope="module")
@@ -101,10 +103,12 @@ def show_config(parts, folder):
     pod = find(parts, "StatefulSet", "Deployment")["spec"]["template"]["spec"]
     (container,) = pod["containers"]
     volumes = {one["name"]: one for one in pod["volumes"]}
+    make_certificate(folder)
+    secret = SECRET | {name: (folder / made).read_text() for name, made in TLS_FILES.items()}
     for mount in container["volumeMounts"]:
         place, volume = Path(f"{folder}{mount['mountPath']}"), volumes.get(mount["name"], {})
         place.mkdir(parents=True)
-        files = SECRET if "secret" in volume else find(parts, "ConfigMap")["data"] if "configMap" in volume else {}
+        files = secret if "secret" in volume else find(parts, "ConfigMap")["data"] if "configMap" in volume else {}
         for name, text in files.items():
             (place / name).write_text(text)
             (place / name).chmod(0o600)
