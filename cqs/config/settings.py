@@ -362,7 +362,7 @@ class Behaviour:
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Let CreateQueue ignore and log unknown attributes. AWS refuses such a call.",
+        "Let CreateQueue ignore and log unknown attributes, and let topics have tags and policies that AWS refuses.",
     )
     is_auto_create: bool = setting(
         False,
