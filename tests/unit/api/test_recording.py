@@ -88,6 +88,8 @@ async def change_queues(root):
     await root.twice("sqs", "SetQueueAttributes", told, QueueUrl=URL, Attributes=shorter)
     await root.twice("sqs", "TagQueue", "tag team=a", QueueUrl=URL, Tags={"team": "a"})
     await root.twice("sqs", "UntagQueue", "-tag team (was a)", QueueUrl=URL, TagKeys=["team"])
+    await root.twice("sqs", "PauseQueue", "tag cqs:paused=true", QueueUrl=URL)
+    await root.twice("sqs", "ResumeQueue", "-tag cqs:paused (was true)", QueueUrl=URL)
     await root.sqs("AddPermission", THEIRS, QueueUrl=URL, Label="x", AWSAccountIds=[THEIRS], Actions=["SendMessage"])
     await root.sqs("RemovePermission", "Policy= (was {", QueueUrl=URL, Label="x")
     await root.twice("sqs", "SetTenant", "tenant acme: rate=5", QueueUrl=POOL, Tenant="acme", Rate=5)
