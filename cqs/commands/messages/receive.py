@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import sys
+import time
 
 import click
 
+from cqs.client import CallFailed
 from cqs.commands.parameters import Seconds
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
+from cqs.options.table import PAUSED
 from cqs.util.terminal import escape_text
 
 
@@ -49,7 +52,7 @@ def command(
     if session.is_json:
         session.show_json(messages)
     elif not messages:
-        click.echo("no messages", err=True)
+        click.echo(f"no messages: {queue} is paused" if _is_paused(session, url) else "no messages", err=True)
     for message in messages:
         if not session.is_json:
             click.echo(escape_text(message["Body"]) if _is_screen() else message["Body"])
@@ -59,3 +62,12 @@ def command(
 
 def _is_screen() -> bool:
     return sys.stdout.isatty()
+
+
+def _is_paused(session: Session, url: str) -> bool:
+    """Tells by the queue's tag, if the user may read it."""
+    try:
+        tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
+    except CallFailed:
+        return False
+    return (PAUSED.find(tags) or 0) > time.time() * 1_000

@@ -15,7 +15,7 @@ import click
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.errors import CqsError
-from cqs.identity import ACCOUNT_ID
+from cqs.identity import ACCOUNT_ID, DEFAULT_ACCOUNT
 from cqs.transfer.exporter import AmbiguousQueue, Exporter, Incomplete
 from cqs.util.private_file import replacing
 
@@ -25,7 +25,8 @@ such as a pending webhook. A FIFO queue needs a temporary file as large as the q
 import messages.
 
 An export holds one account. If the server has others, the command writes the file, names them, and fails; it only warns
-if your key is an account's id. A server that checks keys names them only to an administrator of its own account.
+if your key is the id of an account other than 000000000000. A server that checks keys names them only to an
+administrator of its own account.
 
 The file has one JSON object on each line. Its Type is Export for the header, then Queue, Topic, Message or Copy, and
 End for the last line, which an interrupted export lacks. Messages look as ExportMessages returns them. The header's
@@ -72,7 +73,8 @@ def command(
             f"the queues and topics of other accounts were not exported: {', '.join(others)}. Export and import each "
             "with its own key, which on an open server is its id. --one-account leaves them out on purpose."
         )
-        if not (allow_incomplete or ACCOUNT_ID.fullmatch(os.environ.get("AWS_ACCESS_KEY_ID", ""))):
+        key = os.environ.get("AWS_ACCESS_KEY_ID", "")
+        if not (allow_incomplete or (key != DEFAULT_ACCOUNT and ACCOUNT_ID.fullmatch(key))):
             raise Incomplete(text)
         session.warn(text)
 

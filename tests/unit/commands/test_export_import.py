@@ -241,7 +241,20 @@ async def test_other_accounts_are_not_left_out_silently(shell: Shell, tmp_path: 
     assert "not exported: 111122223333, 444455556666." in await failure(anybody, "export", "-f", path)
 
     assert (await shell.json("import", path))["Queues"] == 2
-    for warned in await shell.run("export"), await anybody.run("export", "--allow-incomplete"):
+    assert "not exported" in await failure(shell, "export", "-f", path)
+    for warned in (
+        await Shell(shell.node, "444455556666").run("export"),
+        await anybody.run("export", "--allow-incomplete"),
+    ):
         assert warned.exit_code == 0 and "111122223333" in warned.stderr
     for meant in await anybody.run("export", "--one-account"), await anybody.run("export", "orders"):
         assert meant.exit_code == 0 and "account" not in meant.stderr
+
+
+async def test_an_import_tells_of_a_pause(shell: Shell) -> None:
+    other = Shell(shell.node, "111122223333")
+    await shell.text("pause", "orders")
+    exported = (await shell.run("export", "orders")).stdout
+
+    assert "orders has the tag cqs:paused=true" in (await other.run("import", given=exported)).stderr
+    assert "orders is paused" in (await other.run("receive", "orders")).stderr
