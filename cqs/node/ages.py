@@ -7,6 +7,9 @@ of arrival, so sends and receives need to keep no index for it.
 
 A search ends at the first page with a message that is not delayed. After SCANNED_MAX messages it pauses until the next
 round, and the message that was found last counts for as long as it stays. While the store fails, ages go on growing.
+
+Between two searches from the beginning, a round only looks up the message that it knows to be the first, or reads on
+from where it found none. So it reads neither a backlog at rest nor the same tombstones again.
 """
 
 from __future__ import annotations
@@ -31,6 +34,8 @@ from cqs.util.tasks import report_failure
 
 PERIOD_MS = 30_000
 """The pause between rounds. Younger messages are left to the cache: most would be gone long before the next round."""
+RESCAN_MS = 600_000
+"""How soon a search starts from the beginning again, for messages that were stored late or keep an older sent time."""
 SCANNED_MAX, COUNTED_MAX = 10_000, 1_000
 """How many messages of a shard a round reads to find one, and to count them."""
 SLACK_MS = 1_000
@@ -45,6 +50,10 @@ class _Search:
 
     start: int = 0
     oldest: Entry | None = None
+    empty_to: int = 0
+    """The last round found no message below this address."""
+    rescan_ms: int = 0
+    """Until then, nothing is taken to precede `oldest` or `empty_to`."""
 
 
 class AgeFinder:
@@ -103,7 +112,7 @@ class AgeFinder:
                 counts.append(await self._count(shard, last.get(shard.shard, Counts())))
                 continue
             if not sight.is_age_exact:
-                await self._search(shard, self._choose_end(queue, sight))
+                await self._follow(shard, self._choose_end(queue, sight))
             counts.append(complete_age(engine, shard, sight).counts)
         if any(sight is None for _, sight in shards):
             engine.metrics.depths.put(self._build_depth(queue, counts))
@@ -115,6 +124,14 @@ class AgeFinder:
         if sight.counts.oldest_ms is not None and not self._engine.registry.sources(queue, "", 1):
             end_ms = min(end_ms, sight.counts.oldest_ms + SLACK_MS)
         return ids.first_at(end_ms)
+
+    async def _follow(self, shard: Queue, end: int) -> None:
+        """Records the oldest message below `end`, and reads only what earlier rounds have left open."""
+        search = self._searches.get(shard.storage_id)
+        if search is None or self._engine.clock.now_ms() >= search.rescan_ms:
+            await self._search(shard, end)
+        elif not (search.oldest and await self._reload(shard, search.oldest)):
+            await self._search(shard, end, search.empty_to if search.empty_to <= end else 0)
 
     async def _count(self, shard: Queue, last: Counts) -> Counts:
         """Counts a shard in the store. The `last` counts of one that is too deep for that are only raised."""
@@ -130,27 +147,39 @@ class AgeFinder:
             oldest_ms=oldest_ms or (last.oldest_ms if self._searches[shard.storage_id].start else None),
         )
 
-    async def _search(self, shard: Queue, end: int) -> tuple[Counts, bool]:
+    async def _search(self, shard: Queue, end: int, start: int = 0) -> tuple[Counts, bool]:
         """Records the oldest message below `end`. Returns the counts of those that it read, and whether that is all."""
         engine, search = self._engine, self._searches.setdefault(shard.storage_id, _Search())
         seen, scanned, is_whole, resume, found = Counts(), 0, not search.start, 0, None
-        async for page in engine.store.scan(shard, min(search.start, end - 1), end):
+        began_ms, first = engine.clock.now_ms(), None
+        async for page in engine.store.scan(shard, min(search.start or start, end - 1), end):
             now_ms = engine.clock.now_ms()
             entries = self._filter_unexpired(shard, [to_entry(shard, one, now_ms) for one in page])
             seen, scanned = add_counts([seen, count_entries(entries)]), scanned + len(page)
             found = found or _choose_oldest(entries)
+            first = first or min(entries, key=attrgetter("sent_ms"), default=None)
             if scanned >= (COUNTED_MAX if found else SCANNED_MAX):
                 is_whole, resume = False, 0 if found else page[-1].address + 1
                 break
         if search.oldest and not found:
-            again = await engine.coherence.entries.load(shard, [search.oldest.address])
-            found = _choose_oldest(self._filter_unexpired(shard, again))
+            found = await self._reload(shard, search.oldest)
+        if search.start or resume or found is not first or end == ids.END:
+            search.rescan_ms = 0
+        elif not start:
+            search.rescan_ms = began_ms + RESCAN_MS
+        is_recent = end >= ids.first_at(began_ms - 2 * PERIOD_MS)  # Only a scan from 0 skips old tombstones.
+        search.empty_to = end if is_recent and not scanned else 0
         search.start, search.oldest = resume, found
         if found:
             engine.metrics.depths.stored_oldest_ms[shard.storage_id] = found.sent_ms
         else:
             engine.metrics.depths.stored_oldest_ms.pop(shard.storage_id, None)
         return seen, is_whole
+
+    async def _reload(self, shard: Queue, entry: Entry) -> Entry | None:
+        """Returns the message as it is now, if it still counts."""
+        again = await self._engine.coherence.entries.load(shard, [entry.address])
+        return _choose_oldest(self._filter_unexpired(shard, again))
 
     def _filter_unexpired(self, shard: Queue, entries: Sequence[Entry]) -> list[Entry]:
         expired_ms = self._engine.clock.now_ms() - shard.settings.retention_ms

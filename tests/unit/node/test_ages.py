@@ -137,3 +137,48 @@ async def test_store_is_not_read_for_a_short_queue(monkeypatch):
     monkeypatch.setattr(bench.store, "scan", lambda *_: pytest.fail("The store was read."))
 
     assert await watch(bench, queue)() == 60
+
+
+async def test_backlog_at_rest_is_scanned_once_in_many_rounds():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await send_many(bench, queue, 100)
+    await counts.fill(bench.engine, [queue])
+    read_age = watch(bench, queue)
+
+    with mock.patch.object(bench.store, "scan", wraps=bench.store.scan) as scan:
+        for minutes in range(1, 13):
+            bench.clock.advance_ms(MINUTE_MS)
+            assert await read_age() == minutes
+    assert scan.call_count == 2
+
+
+async def test_busy_queue_is_scanned_from_where_the_last_round_found_nothing():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await send_many(bench, queue, 100)
+    await counts.fill(bench.engine, [queue])
+    read_age = watch(bench, queue)
+
+    with mock.patch.object(bench.store, "scan", wraps=bench.store.scan) as scan:
+        assert await read_age() == 0
+        bench.clock.advance_ms(MINUTE_MS)
+        assert await read_age() == 1
+    (_, start, end), (_, next_start, _) = (call.args for call in scan.call_args_list)
+    assert (start, next_start) == (0, end)
+    assert queue.storage_id in bench.engine.metrics.depths.stored_oldest_ms
+
+
+async def test_older_message_counts_as_soon_as_its_delay_is_over():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await send_many(bench, queue, 10, delay_ms=3 * MINUTE_MS)
+    sent_ms, read_age = bench.clock.now_ms(), watch(bench, queue)
+    bench.clock.advance_ms(MINUTE_MS)
+    await send_many(bench, queue, 100)
+    bench.clock.advance_ms(MINUTE_MS)
+    assert await read_age() == 1
+
+    bench.clock.advance_ms(2 * MINUTE_MS)
+    assert await read_age() == 4
+    assert bench.engine.metrics.depths.stored_oldest_ms[queue.storage_id] == sent_ms
