@@ -20,6 +20,7 @@ from cqs.commands.topics.kept import kept, purge, redrive
 from cqs.commands.topics.subscribers import find_subscription, infer_protocol, list_webhooks
 from cqs.config.topics import FILTER_SCOPES
 from cqs.service.permissions import add_topic_statement
+from cqs.service.pools.rules import infer_type
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer.export_format import SubscriptionEntry
 from cqs.transfer.topic_calls import create_topic, describe_topic, find_topic, list_topics
@@ -190,7 +191,13 @@ def unsubscribe(session: Session, topic: str, subscriber: str) -> None:
 @click.argument("topic")
 @click.argument("body", required=False)
 @click.option("--subject")
-@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="A message attribute of type String.")
+@click.option(
+    "-a",
+    "--attribute",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A message attribute: a String, or a Number where a pool needs one.",
+)
 @click.option("--number", multiple=True, metavar="NAME=VALUE", help="One of type Number, for numeric filters.")
 @click.option("--group", metavar="ID", help="MessageGroupId.")
 @click.option("--dedup-id", metavar="ID", help="MessageDeduplicationId.")
@@ -216,7 +223,7 @@ def publish(
         Message=read_body(body),
         Subject=subject,
         MessageAttributes={
-            name: {"DataType": kind, "StringValue": value}
+            name: {"DataType": infer_type(name, value) if kind == "String" else kind, "StringValue": value}
             for kind, values in typed.items()
             for name, value in values.items()
         },

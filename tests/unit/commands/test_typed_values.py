@@ -88,3 +88,15 @@ def test_a_template_takes_no_unit_since_aws_takes_none(tmp_path):
 
     with pytest.raises(CqsError, match="write 300"):
         load({}, {}, str(file))
+
+
+async def test_a_published_priority_needs_no_type():
+    async with measured() as node:
+        shell = Shell(node)
+        await shell.text("create", "jobs", "-t", "cqs:pool=true")
+        await shell.text("topic", "create", "events")
+        await shell.text("topic", "subscribe", "events", "jobs", "--raw")
+        await shell.text("topic", "publish", "events", "second")
+        await shell.text("topic", "publish", "events", "first", "-a", "cqs.priority=0")
+
+        assert [(await shell.json("receive", "jobs"))[0]["Body"] for _ in range(2)] == ["first", "second"]
