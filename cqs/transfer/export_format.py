@@ -25,7 +25,9 @@ from hashlib import sha256
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from cqs.clock import SystemClock
 from cqs.errors import CqsError
+from cqs.options.pause_end import read_pause_end
 from cqs.shapes.extensions import PeekedMessage
 from cqs.topic import SQS
 from cqs.transfer.pool_calls import OwnLimits
@@ -63,6 +65,11 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
     @property
     def is_pool(self) -> bool:
         return self.tags.get("cqs:pool") == "true"
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether its tags ask for a pause that is not over yet."""
+        return (read_pause_end(self.tags.get("cqs:paused", "")) or 0) > SystemClock().now_ms()
 
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):

@@ -55,6 +55,8 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
     for number, line in lines.items():
         with blaming(number):
             targets[line.name] = _create(client, number, line)
+        if line.is_paused and targets[line.name].is_new:
+            warn(f"{line.name} is created paused, like its original; `cqs resume {line.name}` lets it deliver")
     for name in _LINKS:
         for target in targets.values():
             if target.is_new and target.line.attributes.get(name):

@@ -105,6 +105,8 @@ class Migration:
         self.queues, self.topics = [QueueMove(url, line) for url, line in plan.queues.items()], plan.topics
         for queue in self.queues:
             self._count(queue)
+            if queue.line.is_paused:
+                self._warn(f"{queue.line.name} is paused at the source: no message moves until you resume it there")
             if str(_read_redrive(queue.line).get("maxReceiveCount")) == "1":
                 self._warn(f"{queue.line.name} allows one receive: an interrupted batch goes to its dead-letter queue")
             with _naming("the target"):

@@ -350,3 +350,15 @@ async def test_a_repeat_does_not_warn_of_a_policy_that_is_only_laid_out_differen
     await new.text("import", given=(export := "\n".join(map(json.dumps, lines))))
 
     assert (await new.run("import", given=export)).stderr == ""
+
+
+@pytest.mark.parametrize(("tag", "is_paused"), [("true", True), ("2001-01-01T00:00:00Z", False)])
+async def test_a_pause_is_named_at_the_source_and_at_the_target(old, new, tag, is_paused):
+    await old.text("create", "held", "-t", f"cqs:paused={tag}")
+    await old.text("send", "held", "one")
+
+    result = await migrate(old, new, "--wait", "0")
+
+    assert result.exit_code == is_paused, result.output
+    assert ("held is paused at the source" in result.stderr) == is_paused
+    assert ("held is created paused" in result.stderr) == is_paused
