@@ -308,3 +308,22 @@ def test_calls_wait_for_a_failover_of_the_database(tmp_path):
             assert all(one.result() for one in calls)
             second.consume(url, 2)
             assert first.call("ReceiveMessage", QueueUrl=url) == {}
+
+
+@extended
+def test_a_pause_through_the_standby_outlasts_a_takeover(start):
+    first, second = start_both(start, *SHORT)
+    url = second.call("CreateQueue", QueueName="jobs")["QueueUrl"]
+    second.call("PauseQueue", QueueUrl=url)
+    second.call("SendMessage", QueueUrl=url, MessageBody="waits")
+    assert not any(one.call("ReceiveMessage", QueueUrl=url).get("Messages") for one in (first, second))
+
+    first.process.kill()
+    until_active(second)
+
+    with closing(connect(second)) as waiting:
+        post(waiting, "ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20)
+        until_waiting(second.endpoint)
+        assert not second.call("ReceiveMessage", QueueUrl=url, WaitTimeSeconds=1).get("Messages")
+        assert second.call("ResumeQueue", QueueUrl=url)["WasPaused"]
+        assert [one["Body"] for one in read(waiting)[1]["Messages"]] == ["waits"]

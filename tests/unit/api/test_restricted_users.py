@@ -383,3 +383,26 @@ async def test_webhooks_are_listed_only_for_those_who_could_subscribe_them():
     for user, seen in (("alice", [f"http://{OURS}.test/"]), ("shop", [])):
         listed = members(await shop.world.call(user, "ListWebhooks", TopicArn=TOPIC))["Webhooks"]
         assert [one["Endpoint"] for one in listed] == seen
+
+
+@pytest.mark.parametrize(
+    ("action", "given"),
+    [
+        ("PauseQueue", {}),
+        ("ResumeQueue", {}),
+        ("TagQueue", {"Tags": {"cqs:paused": "true"}}),
+        ("UntagQueue", {"TagKeys": ["cqs:paused"]}),
+    ],
+)
+async def test_a_pause_is_only_for_those_who_may_change_the_queue(action, given):
+    shop = await Shop.make()
+    await shop.set_queue_policy(allow("sqs:*", Principal="*"))
+    members(await shop.world.call("bob", "SendMessage", QueueUrl=URL, MessageBody="x"))
+    assert await shop.refusal(action, user="bob", QueueUrl=URL, **given)
+
+    await shop.restrict(allow("sqs:*"), deny("sqs:SetQueueAttributes"))
+    assert await shop.refusal(action, QueueUrl=URL, **given)
+    await shop.restrict(allow("sqs:*"))
+    members(await shop.world.call("shop", action, QueueUrl=URL, **given))
+    await shop.set_queue_policy(deny("sqs:SetQueueAttributes", Principal={"AWS": SHOP}))
+    assert await shop.refusal(action, QueueUrl=URL, **given)

@@ -108,3 +108,16 @@ async def test_stored_topic_is_created_again_extended_exported_and_imported(node
 
     copy = await topics.find(engine, TopicName(other, "t"))
     assert (copy.attributes["Policy"], copy.tags) == (extended.replace(ACCOUNT, other), {"owners": "a, b", "a": "b"})
+
+
+async def test_the_usual_policies_of_stacks_pass(node):
+    await call(node, "CreateTopic", Name="t", Tags=[{"Key": "kubernetes.io/cluster:a b", "Value": "a+b@c_d=é"}])
+    await call(node, "AddPermission", TopicArn=ARN, Label="a", AWSAccountId=["1" * 12], ActionName=["Receive"])
+    with_default = (await call(node, "GetTopicAttributes", TopicArn=ARN))["Attributes"]["Policy"]
+    service = {"Principal": {"Service": "events.amazonaws.com"}}
+    only_tls = {"Sid": "Tls", "Effect": "Deny", "Condition": {"Bool": {"aws:SecureTransport": "false"}}}
+
+    for policy in write_policy(service | {"Sid": "0"}, only_tls), write_policy({"Resource": ["*"]}), with_default:
+        await set_policy(node, policy)
+        stored = (await call(node, "GetTopicAttributes", TopicArn=ARN))["Attributes"]["Policy"]
+        assert json.loads(stored) == json.loads(policy)

@@ -7,11 +7,11 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cqs.errors import InvalidParameterValue, UnsupportedOperation
+from cqs.errors import InvalidParameterValue, ServiceUnavailable, UnsupportedOperation
 from cqs.metrics.declarations import QUEUE_PAUSED
 from cqs.node import statistics
 from cqs.queue import UNTIL_RESUMED, Redrive
-from cqs.service import delete, revisibility, tags
+from cqs.service import delete, queues, revisibility, tags
 from cqs.service.engine import Tuning
 from cqs.service.pause import pause, resume
 from cqs.service.receive import ReceiveRequest, receive
@@ -177,3 +177,15 @@ async def test_the_gauge_follows_the_pause_while_the_cache_is_down():
     assert await read() == [1]
     bench.clock.advance_ms(61_000)
     assert await read() == [0]
+
+
+async def test_an_undo_restores_a_pause_but_does_not_end_a_later_one():
+    bench, plain = await create("standard")
+    paused = await pause(bench.engine, plain, None)
+    with pytest.raises(ServiceUnavailable):
+        await queues.put_back(bench.engine, plain, plain.version)
+    await tags.untag(bench.engine, paused, ["cqs:paused"])
+
+    restored = await queues.put_back(bench.engine, paused, paused.version + 1)
+
+    assert restored.paused_until_ms == UNTIL_RESUMED
