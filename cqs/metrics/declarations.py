@@ -211,7 +211,7 @@ SHARD_GAUGES: dict[str, Metric] = {
 }
 """By the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
-QUEUE_PAUSED = _depth("queue_paused", "1 while the queue is paused.")
+QUEUE_PAUSED = _depth("queue_paused", "1 while the queue is paused; also for 20 backlogs beyond queue_series.")
 QUEUE_STALLED = _declare(
     "cqs_stalled_seconds",
     Kind.GAUGE,

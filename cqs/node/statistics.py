@@ -47,6 +47,7 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.topic import INTERNAL_ACCOUNTS
 
+PAUSED_SERIES_MAX = 20
 SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
 QUEUES_MAX, IDLE_MAX = 10_000, 200
 """Queues counted in one pass; idle ones in one round over the active ones."""
@@ -285,7 +286,7 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     sampled. `is_public`: it is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
     metrics = engine.metrics
     is_leader = metrics.is_leader()
-    depths = await admitted_depths(engine) if _reports_depths(engine) else None
+    depths = await admitted_depths(engine, _list_paused_without_series(engine)) if _reports_depths(engine) else None
     now_ms = engine.clock.now_ms()
     values: dict[d.Metric, float] = {
         d.QUEUES: len(engine.registry),
@@ -346,12 +347,22 @@ def _reports_depths(engine: Engine) -> bool:
     return engine.metrics.is_leader() if cluster.homes is None else cluster.maintenance.is_held
 
 
-async def admitted_depths(engine: Engine) -> list[Depth]:
-    """The depth of every existing queue with its own series, then the sum of all other queues, named `_other`. A shard
-    that another data centre serves counts as empty."""
+def _list_paused_without_series(engine: Engine) -> list[Queue]:
+    """Lists the paused queues beyond `queue_series` that need the alert on a forgotten pause soonest."""
+    metrics, now_ms, expiries = engine.metrics, engine.clock.now_ms(), []
+    for depth in metrics.depths.held():
+        queue = engine.registry.of_uid(depth.uid)
+        if queue is not None and queue.is_paused(now_ms) and metrics.queues.get(depth.name) is None:
+            expiries.append(((depth.counts.oldest_ms or now_ms) + depth.retention_ms, queue))
+    return [queue for _, queue in sorted(expiries, key=lambda pair: pair[0])[:PAUSED_SERIES_MAX]]
+
+
+async def admitted_depths(engine: Engine, also: Sequence[Queue] = ()) -> list[Depth]:
+    """Returns the depth of each queue that has series or is in `also`, then the sum of the others, named `_other`.
+    A shard that another data centre serves counts as empty."""
     metrics = engine.metrics
     found = [engine.registry.get(QueueName(stats.account, stats.name)) for stats in metrics.queues]
-    queues = [queue for queue in found if queue is not None]
+    queues = [*filter(None, found), *also]
     await survey(engine, queues)
     full = [queue for queue in queues if (depth := metrics.depths.get(queue.uid)) is not None and depth.messages]
     for shard in await served_elsewhere(engine.cluster.homes, [one for queue in full for one in queue.list_readable()]):

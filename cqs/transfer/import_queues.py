@@ -17,7 +17,6 @@ from typing import Protocol
 from cqs.client import Client
 from cqs.errors import CqsError
 from cqs.limits import TAGS_MAX
-from cqs.options.table import PAUSED
 from cqs.tag_names import UNFINISHED
 from cqs.transfer import Notify
 from cqs.transfer.export_format import BadLine, QueueLine
@@ -65,8 +64,6 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
                     with blaming(target.number):
                         _link(client, target, name, text, warn)
     for target in targets.values():
-        if target.is_new and PAUSED.find(tags := target.line.tags):
-            warn(f"{target.line.name} has the tag {PAUSED.name}={tags[PAUSED.name]}; `cqs resume` ends that pause")
         if not target.is_new:
             warn_of_differences(client, target, targets, warn)
         elif target.is_marked:

@@ -63,6 +63,8 @@ def command(sts: bool, keys: bool | None, **given: object) -> None:
         keys = os.environ.get("AWS_SECRET_ACCESS_KEY") == _DUMMY or not has_credentials(os.environ)
         if is_open and not keys:
             notes.append("your own AWS keys stay, so a client that ignores AWS_ENDPOINT_URL_SQS reaches AWS")
+            if account != DEFAULT_ACCOUNT:
+                notes.append(f"they select the server's own account; if that is not {account}, add --keys")
     if is_open and keys:
         # A key that is no account id selects the server's own account, whichever that is.
         exports |= {

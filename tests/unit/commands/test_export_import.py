@@ -256,5 +256,5 @@ async def test_an_import_tells_of_a_pause(shell: Shell) -> None:
     await shell.text("pause", "orders")
     exported = (await shell.run("export", "orders")).stdout
 
-    assert "orders has the tag cqs:paused=true" in (await other.run("import", given=exported)).stderr
+    assert "orders is created paused" in (await other.run("import", given=exported)).stderr
     assert "orders is paused" in (await other.run("receive", "orders")).stderr

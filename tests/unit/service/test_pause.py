@@ -189,3 +189,19 @@ async def test_an_undo_restores_a_pause_but_does_not_end_a_later_one():
     restored = await queues.put_back(bench.engine, paused, paused.version + 1)
 
     assert restored.paused_until_ms == UNTIL_RESUMED
+
+
+async def test_a_paused_backlog_has_its_gauges_beyond_queue_series(monkeypatch):
+    bench = await make_bench()
+    monkeypatch.setattr(bench.engine.metrics.queues, "_places", 0)
+    monkeypatch.setattr(bench.engine.metrics.queues, "_plain_max", 0)
+    queue = await bench.create("orders")
+    await bench.send(queue, "one")
+    await statistics.survey(bench.engine, [queue])
+    assert (await statistics.snapshot(bench.engine)).gauges[QUEUE_PAUSED] == {}
+
+    await pause(bench.engine, queue, None)
+
+    scraped = await statistics.snapshot(bench.engine)
+    assert scraped.gauges[QUEUE_PAUSED] == {(queue.account, "orders"): 1}
+    assert [one.counts.ready for one in scraped.depths] == [1, 0]
