@@ -39,7 +39,7 @@ from cqs.clock import SystemClock
 from cqs.config import Config
 from cqs.config.load import load
 from cqs.metrics.declarations import LOOP_LAG
-from cqs.metrics.histogram import Lately
+from cqs.metrics.histogram import IntervalHistogram
 from cqs.node import bootstrap
 from cqs.runtime import backends, gc_tuning, wiring
 from cqs.runtime import mounts as doors
@@ -142,7 +142,7 @@ async def measure(arguments: argparse.Namespace, config: Config, database_pids: 
         with _traffic(server, arguments) as traffic:
             await traffic.begun()
             await asyncio.sleep(arguments.settle)
-            lag = Lately(LOOP_LAG)
+            lag = IntervalHistogram(LOOP_LAG)
             lag.look([server.engine.metrics.loop_lag])
             before, begun_s = _cpu_s(server), time.perf_counter()
             await _pages(server, client, arguments.rounds)

@@ -176,8 +176,8 @@ class WaitingClients(Clients):
         """That is a part of `send`."""
 
     def _poll(self, links: Sequence[socket.socket]) -> None:
-        wish = {"MaxNumberOfMessages": self._batch, "WaitTimeSeconds": 20}
-        self._write(links, [request_of("ReceiveMessage", _KEYS, **self._pollers[link], **wish) for link in links])
+        options = {"MaxNumberOfMessages": self._batch, "WaitTimeSeconds": 20}
+        self._write(links, [request_of("ReceiveMessage", _KEYS, **self._pollers[link], **options) for link in links])
 
 
 def _build_sns_request(action: str, **parameters: str) -> bytes:

@@ -33,7 +33,7 @@ class Action(msgspec.Struct, frozen=True):
     """What it reserves: see `cqs.api.admission`. A `poll` is also dropped when its client leaves."""
     effect: Literal["read", "atomic", "partial", "logged"]
     """`read`: it changes nothing. `atomic` and `partial`: the traffic of messages, which the event journal records.
-    `logged`: the change log records it. After StoreUnavailable or Lapsed, only the first two have surely had no effect,
+    `logged`: the change log records it. After StoreUnavailable or Deposed, only the first two surely had no effect,
     so a server of a pair passes only those on."""
     creates_queue: bool
     """Whether it creates its queue, if that is missing and `auto_create` is on."""

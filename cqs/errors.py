@@ -12,7 +12,7 @@ here, once each, as SQS writes them.
     │   ├── InvalidParameter  NotFound  SubscriptionLimitExceeded  TagLimitExceeded      of SNS only
     │   ├── Overloaded               a RequestThrottled: the call was shed, and had no effect
     │   └── ServiceUnavailable       503: nothing was done, or it is not known; the client should retry
-    │       ├── Lapsed               this server has ceased to serve during the call
+    │       ├── Deposed              this server has ceased to serve during the call
     │       └── NotServing           this server stands by, and did nothing; another may serve the call
     ├── CacheUnavailable             the cache can't be reached: serve from the store
     ├── StoreUnavailable             nothing was written
@@ -344,7 +344,7 @@ class NotServing(ServiceUnavailable):
     """The call was refused before it was looked at."""
 
 
-class Lapsed(ServiceUnavailable):
+class Deposed(ServiceUnavailable):
     """This server has ceased to serve during the call. The step that raised it has done nothing."""
 
 

@@ -76,9 +76,9 @@ from cqs.service.shards import drain as shard_drain
 from cqs.service.topics import kept
 from cqs.service.topics.secrets import SecretsCheck
 from cqs.service.webhooks import assignment
-from cqs.service.webhooks.sender import Outlet
+from cqs.service.webhooks.sender import SenderContext
 from cqs.store.backend import Backend
-from cqs.store.election import Election, Fitness
+from cqs.store.election import Election, StandbyHealth
 from cqs.util.aio import wait_for_any
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
@@ -267,7 +267,7 @@ class _Server:
         """The background loops; they run for ever."""
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
-        post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
+        post: Loop = partial(assignment.run, SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
         own += [
@@ -354,7 +354,7 @@ async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
                 raise
             _log.warning("takeover_failed", reason=str(error))
             await election.resign(str(error))
-            election.fitness = Fitness(failure=str(error))  # It rehearses before it tries again.
+            election.health = StandbyHealth(failure=str(error))  # It rehearses before it tries again.
             await stop.interrupts(asyncio.sleep(RETRY_S))
         pair.is_starting = False
         if not stop.requested.is_set():
@@ -433,9 +433,20 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, backend, SystemClock())
         sealing = await open_sealing(config, backend, auth.accounts)
-        lately = wiring.build_console_listeners(config, clock)
+        console_listeners = wiring.build_console_listeners(config, clock)
         engine = await wiring.engine_of(
-            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts, auth.key_ring, sealing
+            config,
+            backend,
+            cache,
+            clock,
+            rng,
+            journal,
+            console_listeners,
+            tracing,
+            rpc,
+            auth.accounts,
+            auth.key_ring,
+            sealing,
         )
         runs = RunRecorder(store, engine.cluster, journal, backends.describe_node(config)[0])
         await runs.begin()
@@ -485,7 +496,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             from cqs.runtime import mounts
 
             return await mounts.build_mounts(
-                engine, secret, auth.accounts, config, lately, cache, lambda: readiness.troubles, admission
+                engine, secret, auth.accounts, config, console_listeners, cache, lambda: readiness.troubles, admission
             )
 
         if rpc is not None:

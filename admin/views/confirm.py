@@ -60,5 +60,5 @@ def _chosen(context: RequestContext) -> list[Queue]:
 async def _counts(context: RequestContext, chosen: Sequence[Queue]) -> list[Counts | None]:
     """None = unknown: the cache does not respond, or does not have all of the queue."""
     await fill(context.console.engine, chosen)
-    sights = await survey(context.console.engine, chosen)
-    return [one.counts if one is not None and one.state.residency is Residency.READY else None for one in sights]
+    summaries = await survey(context.console.engine, chosen)
+    return [one.counts if one is not None and one.state.residency is Residency.READY else None for one in summaries]

@@ -93,8 +93,8 @@ def _read_times(context: RequestContext, queue: Queue) -> Times | None:
 
 
 async def _state(context: RequestContext, queue: Queue) -> ShardState | None:
-    (sight,) = await statistics.survey(context.console.engine, [queue])
-    return None if sight is None else sight.state
+    (summary,) = await statistics.survey(context.console.engine, [queue])
+    return None if summary is None else summary.state
 
 
 async def _groups(context: RequestContext, queue: Queue) -> list[Group]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import msgspec
 from aiohttp import web
 
-from cqs.cache.interface import Counts, Residency, Sight
+from cqs.cache.interface import Counts, Residency, ShardSummary
 from cqs.node import statistics
 from cqs.queue import Queue, name_of_arn
 from cqs.sharding.shard import shard_of
@@ -80,24 +80,24 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 async def build_rows(context: RequestContext, chosen: Sequence[Queue]) -> list[Row]:
     """The current state of the queues, requested together."""
-    sights = await statistics.survey(context.console.engine, chosen)
-    return [_build_row(context, queue, sight) for queue, sight in zip(chosen, sights, strict=True)]
+    summaries = await statistics.survey(context.console.engine, chosen)
+    return [_build_row(context, queue, summary) for queue, summary in zip(chosen, summaries, strict=True)]
 
 
-def _build_row(context: RequestContext, queue: Queue, sight: Sight | None) -> Row:
+def _build_row(context: RequestContext, queue: Queue, summary: ShardSummary | None) -> Row:
     engine = context.console.engine
     ring = get_ring(engine, queue)
     in_rate, out_rate = compute_rates(ring, context.now_ms)
     sent, deleted = build_sparklines(ring, context.now_ms)
     redrive = queue.settings.redrive
     target = name_of_arn(redrive.target_arn) if redrive is not None else None
-    residency = sight.state.residency.value if sight is not None else ""
+    residency = summary.state.residency.value if summary is not None else ""
     shards = queue.list_readable()
-    if sight is not None and all(engine.coherence.filler.is_idle(shard, sight.state.residency) for shard in shards):
+    if summary is not None and all(engine.coherence.filler.is_idle(shard, summary.state.residency) for shard in shards):
         residency = "idle"
     return Row(
         queue=queue,
-        counts=sight.counts if sight is not None and residency != Residency.ABSENT else None,
+        counts=summary.counts if summary is not None and residency != Residency.ABSENT else None,
         residency=residency,
         is_dirty=any(shard_of(shard) in engine.coherence.dirty for shard in shards),
         trend=find_trend(engine, queue) if residency == Residency.READY else None,

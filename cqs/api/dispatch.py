@@ -44,7 +44,7 @@ from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
 from cqs.cluster.view import ViewVersion
 from cqs.errors import (
-    Lapsed,
+    Deposed,
     MissingAuthenticationToken,
     NotServing,
     Overloaded,
@@ -300,7 +300,7 @@ class Dispatcher:
         """Whether a call with this error goes to the successor. `action` "" = it has not begun."""
         if self._successor is None:
             return False
-        if isinstance(error, StoreUnavailable | Lapsed | KeysOutdated):
+        if isinstance(error, StoreUnavailable | Deposed | KeysOutdated):
             is_undone = not action or ACTIONS[action].effect in ("read", "atomic")
             return is_undone and bool(self._successor.explain_refusal(self))
         return isinstance(error, NotServing)

@@ -176,7 +176,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.SubscriptionLimitExceeded: _modelled("SubscriptionLimitExceeded", status=403),
     errors.TagLimitExceeded: _modelled("TagLimitExceeded"),
     errors.ServiceUnavailable: UNAVAILABLE,
-    errors.Lapsed: UNAVAILABLE,
+    errors.Deposed: UNAVAILABLE,
     errors.NotServing: UNAVAILABLE,
     KeysOutdated: UNAVAILABLE,
     SerializationError: _common("SerializationException", "SerializationException"),

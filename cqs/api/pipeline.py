@@ -240,10 +240,10 @@ class Pipeline:
     def _prepare_receives(self, group: _Group, queue: Queue, permit: Permit | None, started_ns: int) -> _Serving | None:
         """Returns what serves them; None = they are parked, or their clients are gone."""
         engine, first = self._engine, group.calls[0]
-        wish = messages.parse_receive(first.given, queue, group.caller, permit)
-        if not receive.is_joinable(engine, queue, wish, len(group.calls)):
+        options = messages.parse_receive(first.given, queue, group.caller, permit)
+        if not receive.is_joinable(engine, queue, options, len(group.calls)):
             raise _NotJoinable
-        is_long = receive.get_wait_ms(queue, wish) >= parking.WAIT_MS_MIN
+        is_long = receive.get_wait_ms(queue, options) >= parking.WAIT_MS_MIN
         may_park = is_long and engine.tuning.is_local and not engine.waiters.is_draining
         if may_park and first.woken_for is None and self._parking.is_known_empty(queue):
             self._park(group, queue, started_ns)
@@ -251,7 +251,7 @@ class Pipeline:
         for call in group.calls:
             if not call.request.client.is_client_there():
                 self._dispatch_each(_split_off(group, call))
-        return self._receive(group, queue, wish, may_park, started_ns) if group.calls else None
+        return self._receive(group, queue, options, may_park, started_ns) if group.calls else None
 
     def _park(self, group: _Group, queue: Queue, started_ns: int) -> None:
         now_s = self._engine.clock.monotonic_s()
@@ -384,10 +384,10 @@ class Pipeline:
             self._answer(group, own, started_ns)
 
     async def _receive(
-        self, group: _Group, queue: Queue, wish: receive.ReceiveRequest, may_park: bool, started_ns: int
+        self, group: _Group, queue: Queue, options: receive.ReceiveRequest, may_park: bool, started_ns: int
     ) -> None:
         """Fills the receives in turn, as if they had come one after another."""
-        engine, dispatcher, permit = self._engine, self._dispatcher, wish.permit
+        engine, dispatcher, permit = self._engine, self._dispatcher, options.permit
         assert permit is not None
         replies: list[Reply] = []
         given = group.calls[0].given
@@ -398,7 +398,7 @@ class Pipeline:
 
         try:
             on_empty = park if may_park else None
-            shares = await receive.receive_for_all(engine, queue, wish, len(group.calls), on_empty=on_empty)
+            shares = await receive.receive_for_all(engine, queue, options, len(group.calls), on_empty=on_empty)
             found = iter(messages.to_messages(given, list(chain.from_iterable(shares))))
             for own in shares:
                 output = list(islice(found, len(own)))
@@ -411,15 +411,15 @@ class Pipeline:
                 replies.append(reply)
         except Exception as error:
             self._answer(group, replies, started_ns)
-            self._reject(group, messages.to_receive_error(error, wish), started_ns)
+            self._reject(group, messages.to_receive_error(error, options), started_ns)
             return
         finally:
             permit.resize(0)
         if consumers := engine.consumers:
-            wait_ms, now_ns = receive.get_wait_ms(queue, wish), perf_counter_ns()
+            wait_ms, now_ns = receive.get_wait_ms(queue, options), perf_counter_ns()
             for call in group.calls[: len(replies)]:
                 took_ms = (now_ns - (call.arrived_ns or started_ns)) // 1_000_000
-                consumers.count(queue, _RECEIVE.name, wish.count_max, wait_ms, took_ms)
+                consumers.count(queue, _RECEIVE.name, options.count_max, wait_ms, took_ms)
         self._answer(group, replies, started_ns)
         if group.calls and may_park and replies:
             self._poll_again(msgspec.structs.replace(group, calls=_take_calls(group)), queue, started_ns)

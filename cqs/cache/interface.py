@@ -40,7 +40,7 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     delayed: int = 0
     oldest_ms: int | None = None
     """Sent time of the oldest message that is ready or in flight; None when there is none. A cache keeps no order by
-    age, so unless `Sight.is_age_exact` it only has a sample, which `cqs.node.ages` completes from the store."""
+    age, so unless `ShardSummary.is_age_exact` it only has a sample, which `cqs.node.ages` completes from the store."""
     head_ms: int | None = None
     """Sent time of roughly the ready message that has waited longest."""
     groups_in_flight: int = 0
@@ -253,7 +253,7 @@ class Window(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(cached, ready=cached.ready + count - delayed, delayed=cached.delayed + delayed)
 
 
-class Sight(msgspec.Struct, frozen=True):
+class ShardSummary(msgspec.Struct, frozen=True):
     """A snapshot of a shard, for people and metrics."""
 
     state: ShardState
@@ -276,10 +276,10 @@ class Sight(msgspec.Struct, frozen=True):
         aging = self.counts.ready + self.counts.in_flight
         return self.window is None and (not aging or aging + self.counts.delayed <= AGE_SAMPLE)
 
-    def with_overflow(self, overflow: Overflow, capacity: int | None, grouped: int) -> Sight:
+    def with_overflow(self, overflow: Overflow, capacity: int | None, grouped: int) -> ShardSummary:
         window = Window(self.counts, overflow, capacity, grouped)
         counts = window.add_overflow() if self.state.residency is Residency.READY else self.counts
-        return Sight(self.state, counts, self.stranded, window)
+        return ShardSummary(self.state, counts, self.stranded, window)
 
 
 class QueueCache(Protocol):
@@ -385,7 +385,7 @@ class QueueCache(Protocol):
     async def counts(self, shard: Shard) -> Counts:
         """The shard's counts; zeros when absent."""
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         """State and counts of each shard, in order, with one call per cache server and SURVEYED_MAX shards. Shards are
         not seen at the same moment. None = its server can't be reached; raises CacheUnavailable when no server can."""
 
@@ -434,6 +434,8 @@ class QueueCache(Protocol):
 
 CONTENT_BYTES_MAX = 16_384
 """Larger messages stay out of Redis, so that the number of messages also bounds a script's bytes."""
+Sight = ShardSummary
+"""The name under which it was released."""
 AGE_SAMPLE = 64
 """About how many of a shard's messages a count looks at for the oldest."""
 REOFFERED_MAX = 2_000

@@ -18,7 +18,7 @@ from cqs.cache.interface import (
     Residency,
     Revealed,
     ShardState,
-    Sight,
+    ShardSummary,
     State,
     Taken,
     TakeRequest,
@@ -162,16 +162,16 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.scan_zones(shard, selection, states, after, limit)
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         by_server = self._split_by_server(shards)
 
-        async def survey_one(server: CacheServer, placed: dict[Shard, Shard]) -> dict[Shard, Sight | None]:
+        async def survey_one(server: CacheServer, placed: dict[Shard, Shard]) -> dict[Shard, ShardSummary | None]:
             return dict(zip(placed, await server.cache.survey(list(placed.values())), strict=True))
 
         if shards and not by_server:
             self._route(shards[0])  # raises the reason
         parts = await _gather_reached(survey_one(*part) for part in by_server.items())
-        found = {shard: sight for part in parts for shard, sight in part.items()}
+        found = {shard: summary for part in parts for shard, summary in part.items()}
         return [found.get(shard) for shard in shards]
 
     async def vesting(self, limit: int) -> list[Shard]:

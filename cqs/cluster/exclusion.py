@@ -27,7 +27,7 @@ from collections.abc import Callable, Iterable
 from cqs.clock import Clock
 from cqs.store.coordination import Node
 
-LAPSED = (
+LEASE_EXPIRED = (
     "This node's heartbeats were interrupted, so another node may have served in its place. It serves again once it "
     "has reached the store and emptied its cache."
 )
@@ -58,7 +58,7 @@ class Exclusion:
     @property
     def refusal(self) -> str:
         """Why this node may not serve now, as a sentence; "" = it may."""
-        return self.standby or self.fence() or (LAPSED if self.is_private and not self.is_leased else "")
+        return self.standby or self.fence() or (LEASE_EXPIRED if self.is_private and not self.is_leased else "")
 
     def renew(self, began_s: float, began_ms: int) -> None:
         """A heartbeat that began then, by both clocks, has found no rival."""

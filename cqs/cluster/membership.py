@@ -18,11 +18,11 @@ import msgspec
 from cqs.cache.router import Router
 from cqs.clock import Clock
 from cqs.cluster.clock_skew import ClockSkew
-from cqs.cluster.exclusion import LAPSED, Exclusion
+from cqs.cluster.exclusion import LEASE_EXPIRED, Exclusion
 from cqs.cluster.failover import filter_serving, find_unreaching
 from cqs.cluster.roster import Roster
 from cqs.cluster.server_lists import ServerLists
-from cqs.errors import CqsError, Lapsed, ServiceUnavailable
+from cqs.errors import CqsError, Deposed, ServiceUnavailable
 from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerState
 from cqs.store.coordination import Coordination, Node, keep_newest
@@ -135,7 +135,7 @@ class Membership:
             if self._router is not None:
                 self._router.refusal = exclusion.standby
         elif self.me.is_open and exclusion.is_private and not exclusion.is_leased:
-            exclusion.standby = LAPSED
+            exclusion.standby = LEASE_EXPIRED
         else:
             return False
         self.me = msgspec.structs.replace(self.me, is_open=False)
@@ -222,9 +222,9 @@ class Membership:
             raise ServiceUnavailable(self.clock_problem() or self.name_problem())
 
     def check_serving(self) -> None:
-        """Raises Lapsed while a rival serves, or may."""
+        """Raises Deposed while a rival serves, or may."""
         if refusal := self.exclusion.refusal:
-            raise Lapsed(refusal)
+            raise Deposed(refusal)
 
     def start_serving(self) -> None:
         """Announces from the next heartbeat on that this node serves."""

@@ -27,7 +27,7 @@ from zlib import crc32
 
 import structlog
 
-from cqs.cache.interface import Residency, Sight
+from cqs.cache.interface import Residency, ShardSummary
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
@@ -113,7 +113,7 @@ class Activity:
         """The queue holds messages, or may."""
         self._active.add(queue.storage_id)
 
-    def record(self, queue: Queue, snapshot: Sight) -> None:
+    def record(self, queue: Queue, snapshot: ShardSummary) -> None:
         """Takes note of a count of a shard that is not lost. A standalone node does not mark every send, so there a
         queue is active as long as it has a shard (`cqs.coherence.idle`)."""
         counts = snapshot.counts

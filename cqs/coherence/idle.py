@@ -24,7 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
-from cqs.cache.interface import RESERVATION_MS, SURVEYED_MAX, Counts, QueueCache, Residency, ShardState, Sight
+from cqs.cache.interface import RESERVATION_MS, SURVEYED_MAX, Counts, QueueCache, Residency, ShardState, ShardSummary
 from cqs.clock import Clock
 from cqs.coherence.activity import Activity
 from cqs.coherence.loading.epochs import Epochs
@@ -37,7 +37,7 @@ from cqs.sharding.shard import Shard, shard_of
 IDLE_S = RESERVATION_MS / 1_000
 """As long as anything lasts that an empty shard remembers: tombstones, rate windows, reservations of keys."""
 DROPPED_AT_ONCE = 500
-_EMPTY = Sight(ShardState(Residency.READY, 0), Counts())
+_EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
 
 @dataclass(eq=False, kw_only=True)
@@ -72,8 +72,8 @@ class IdleQueues:
         for start in range(0, len(queues), DROPPED_AT_ONCE):
             shards = [shard for shard in map(shard_of, queues[start : start + DROPPED_AT_ONCE]) if shard in self]
             try:
-                sights = zip(shards, await self.cache.survey(shards), strict=True)
-                present = [shard for shard, sight in sights if sight is not None and sight.state.epoch]
+                summaries = zip(shards, await self.cache.survey(shards), strict=True)
+                present = [shard for shard, summary in summaries if summary is not None and summary.state.epoch]
                 await asyncio.gather(*map(self.cache.drop, present))
             except CacheUnavailable as error:
                 failure = error
@@ -107,10 +107,12 @@ class IdleQueues:
             shards.discard(shard)
         self.epochs.forget(shard)
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         """As the cache's, but the shard of an idle queue counts as ready and empty, without an epoch."""
-        sights = await self.cache.survey(shards)
-        return [_EMPTY if sight and shard in self else sight for shard, sight in zip(shards, sights, strict=True)]
+        summaries = await self.cache.survey(shards)
+        return [
+            _EMPTY if summary and shard in self else summary for shard, summary in zip(shards, summaries, strict=True)
+        ]
 
     async def run(self) -> None:
         """Evicts for ever; returns at once on a node with peers."""
@@ -141,9 +143,9 @@ class IdleQueues:
     async def _filter_empty(self, shards: Sequence[Shard]) -> list[Shard]:
         return [
             shard
-            for shard, sight in zip(shards, await self.cache.survey(shards), strict=True)
+            for shard, summary in zip(shards, await self.cache.survey(shards), strict=True)
             if self.registry.of_storage(shard.storage_id) is None
-            or (sight is not None and sight.state.residency is Residency.READY and sight.counts == _EMPTY.counts)
+            or (summary is not None and summary.state.residency is Residency.READY and summary.counts == _EMPTY.counts)
         ]
 
     def _get_lock(self, shard: Shard) -> asyncio.Lock:

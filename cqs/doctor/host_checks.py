@@ -21,7 +21,7 @@ from cqs.util.finding import Finding, error, ok, warning
 from cqs.util.plural import counted
 
 FREE_BYTES_MIN = 100_000_000
-FREE_BYTES_WISHED = 1_000_000_000
+FREE_BYTES_ADVISED = 1_000_000_000
 DAYS_LEFT_MIN = 14
 
 
@@ -67,7 +67,7 @@ def _folder(what: str, folder: Path, setting: str) -> Iterator[Finding]:
     if names := ", ".join(path.name for path in list_root_only(folder)):
         yield error(part, f"only root can use {names}", f"chown them to the owner of {folder}")
     free = shutil.disk_usage(there).free
-    if free < FREE_BYTES_WISHED:
+    if free < FREE_BYTES_ADVISED:
         say = error if free < FREE_BYTES_MIN else warning
         yield say(part, f"its disk has {free / 1e6:.0f} MB left", "free space there, or name a folder elsewhere")
     else:

@@ -24,7 +24,7 @@ def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
 
 
 def check_encryption(loaded: Loaded[Config], queues: Sequence[Queue]) -> Iterator[Finding]:
-    """SqsManagedSseEnabled is true by default, so it counts as a wish only where a declaration states it."""
+    """SqsManagedSseEnabled is true by default, so it counts as a request only where a declaration states it."""
     if loaded.config.security.is_encrypt_messages:
         yield ok("encryption", "new messages are encrypted at rest")
         return

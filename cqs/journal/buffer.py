@@ -227,7 +227,7 @@ class Buffer:
         """By kind. A short call may be added there directly."""
         self._frames: deque[Frame] = deque()
         self._bytes = 0
-        self._untold = 0
+        self._unreported = 0
         self.dropped = 0
         self.is_ready: Callable[[], None] = lambda: None
         """Called when a frame is full."""
@@ -240,7 +240,7 @@ class Buffer:
 
     def take(self) -> Frame | None:
         """The oldest frame, possibly a partial one; None when there is nothing to report."""
-        if not self._frames and (self._calls or self._untold):
+        if not self._frames and (self._calls or self._unreported):
             self._frame()
         if not self._frames:
             return None
@@ -250,7 +250,7 @@ class Buffer:
 
     def miss(self, lines: int) -> None:
         """Counts lines lost in transit; the next frame reports them to the journal."""
-        self._untold += lines
+        self._unreported += lines
         self.dropped += lines
 
     def _full(self) -> None:
@@ -263,14 +263,14 @@ class Buffer:
         places, calls[_QUEUE] = _indexed(calls[_QUEUE])
         pack = places, calls, self._groups()
         try:
-            frame = Frame(encode_frame(self._untold, pack), count_events(pack))
+            frame = Frame(encode_frame(self._unreported, pack), count_events(pack))
         except ValueError as error:
             self._unfit(", ".join(pack[2]), count_events(pack), error)
-            frame = Frame(encode_frame(self._untold, NOTHING), 0)
+            frame = Frame(encode_frame(self._unreported, NOTHING), 0)
         if self._bytes + len(frame.data) > self._bytes_max:
             self.miss(frame.lines)
         else:
-            self._untold = 0
+            self._unreported = 0
             self._frames.append(frame)
             self._bytes += len(frame.data)
 

@@ -40,7 +40,7 @@ class Recorder:
         self._writer = Writer(
             rules.folder, self._numberer, clock, file_bytes_max=rules.file_bytes_max, file_age_ms=rules.file_age_ms
         )
-        self._untold = self._pruned = 0
+        self._unreported = self._pruned = 0
         self._failed_ms: int | None = None
         self._reason = ""
         self._lines = self._lost = 0
@@ -56,7 +56,7 @@ class Recorder:
     def record(self, frame: bytes) -> None:
         """Writes the calls of a frame. Never raises OSError."""
         missing, pack = unpack(frame)
-        self._untold += missing
+        self._unreported += missing
         self._write(pack)
         self.tick()
 
@@ -67,7 +67,7 @@ class Recorder:
         if deleted is not None:
             self._fail("its file was deleted", deleted)
             self._failed_ms = None
-        if self._untold:
+        if self._unreported:
             self._write(NOTHING)
         if self._writer.is_due:
             self._rotate()
@@ -105,7 +105,7 @@ class Recorder:
         try:
             self._writer.open()
             mark = self._numberer.number
-            if self._untold:
+            if self._unreported:
                 self._tell_missing()
                 mark = self._numberer.number
             if lines:
@@ -116,9 +116,9 @@ class Recorder:
             self._fail(_reason_of(error), lines)
 
     def _tell_missing(self) -> None:
-        self._writer.write(self._numberer.one(EventName.DROPPED_EVENTS, self._clock.now_ms(), count=self._untold))
-        self._note("warning", "journal_events_dropped", count=self._untold)
-        self._untold = 0
+        self._writer.write(self._numberer.one(EventName.DROPPED_EVENTS, self._clock.now_ms(), count=self._unreported))
+        self._note("warning", "journal_events_dropped", count=self._unreported)
+        self._unreported = 0
 
     def _fail(self, reason: str, lines: int) -> None:
         """Logged once per reason until a write succeeds again."""
@@ -128,10 +128,10 @@ class Recorder:
         if reason != self._reason:
             self._reason = reason
             folder = str(self._rules.folder)
-            self._note("error", "journal_write_failed", folder=folder, reason=reason, missing=self._untold)
+            self._note("error", "journal_write_failed", folder=folder, reason=reason, missing=self._unreported)
 
     def _miss(self, lines: int) -> None:
-        self._untold += lines
+        self._unreported += lines
         self._lost += lines
 
     def _rotate(self) -> None:

@@ -129,7 +129,7 @@ def _ms_of(bucket: int) -> float:
     return _BOUNDS_NS[min(bucket, BUCKETS - 2)] / 1_000_000
 
 
-class Lately:
+class IntervalHistogram:
     """Belongs to whoever samples; all histograms have the `bounds` of `metric`."""
 
     def __init__(self, metric: Metric) -> None:

@@ -22,7 +22,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, Sight, State
+from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, ShardSummary, State
 from cqs.coherence.entries import to_entry
 from cqs.errors import CacheUnavailable
 from cqs.metrics.depths import Depth
@@ -82,10 +82,10 @@ class AgeFinder:
         queues, searched = list(filter(None, map(engine.registry.of_uid, uids))), set[int]()
         for start in range(0, len(queues), SURVEYED_MAX):
             batch = queues[start : start + SURVEYED_MAX]
-            sights = iter(await self._survey([shard for queue in batch for shard in queue.list_readable()]))
+            summaries = iter(await self._survey([shard for queue in batch for shard in queue.list_readable()]))
             for queue in batch:
-                own, began_s = [(shard, next(sights)) for shard in queue.list_readable()], clock.monotonic_s()
-                if unsure := [shard.storage_id for shard, sight in own if not (sight and sight.is_age_exact)]:
+                own, began_s = [(shard, next(summaries)) for shard in queue.list_readable()], clock.monotonic_s()
+                if unsure := [shard.storage_id for shard, summary in own if not (summary and summary.is_age_exact)]:
                     searched.update(unsure)
                     try:
                         await self._update(queue, own)
@@ -97,32 +97,32 @@ class AgeFinder:
             del self._searches[storage_id]
             engine.metrics.depths.stored_oldest_ms.pop(storage_id, None)
 
-    async def _survey(self, shards: Sequence[Queue]) -> Sequence[Sight | None]:
+    async def _survey(self, shards: Sequence[Queue]) -> Sequence[ShardSummary | None]:
         with suppress(CacheUnavailable):
             return await self._engine.coherence.idle.survey(list(map(shard_of, shards)))
         return [None] * len(shards)
 
-    async def _update(self, queue: Queue, shards: Sequence[tuple[Queue, Sight | None]]) -> None:
+    async def _update(self, queue: Queue, shards: Sequence[tuple[Queue, ShardSummary | None]]) -> None:
         """Searches the shards that need it. Records the queue's depth if the cache can't."""
         engine, counts = self._engine, []
         depth = engine.metrics.depths.get(queue.uid)
         last = dict(enumerate(depth.shards if depth else ()))
-        for shard, sight in shards:
-            if sight is None:
+        for shard, summary in shards:
+            if summary is None:
                 counts.append(await self._count(shard, last.get(shard.shard, Counts())))
                 continue
-            if not sight.is_age_exact:
-                await self._follow(shard, self._choose_end(queue, sight))
-            counts.append(complete_age(engine, shard, sight).counts)
-        if any(sight is None for _, sight in shards):
+            if not summary.is_age_exact:
+                await self._follow(shard, self._choose_end(queue, summary))
+            counts.append(complete_age(engine, shard, summary).counts)
+        if any(summary is None for _, summary in shards):
             engine.metrics.depths.put(self._build_depth(queue, counts))
 
-    def _choose_end(self, queue: Queue, sight: Sight) -> int:
+    def _choose_end(self, queue: Queue, summary: ShardSummary) -> int:
         """Returns an address just above the cache's oldest message, which its next sample may miss. That of a dead
         letter says when it was moved, so it sets no bound."""
         end_ms = self._engine.clock.now_ms() - PERIOD_MS
-        if sight.counts.oldest_ms is not None and not self._engine.registry.sources(queue, "", 1):
-            end_ms = min(end_ms, sight.counts.oldest_ms + SLACK_MS)
+        if summary.counts.oldest_ms is not None and not self._engine.registry.sources(queue, "", 1):
+            end_ms = min(end_ms, summary.counts.oldest_ms + SLACK_MS)
         return ids.first_at(end_ms)
 
     async def _follow(self, shard: Queue, end: int) -> None:

@@ -82,12 +82,14 @@ async def _rank(engine: Engine, pool: Queue, last: Ranking, pages: int) -> Ranki
 async def _count_listable(engine: Engine, shards: list[Queue]) -> int | None:
     """Returns the number of ready messages, or None unless the cache holds all of them. It starts no fill."""
     coherence, ready = engine.coherence, 0
-    for shard, sight in zip(shards, await coherence.idle.survey(list(map(shard_of, shards))), strict=True):
-        if sight is None or sight.window is not None:
+    for shard, summary in zip(shards, await coherence.idle.survey(list(map(shard_of, shards))), strict=True):
+        if summary is None or summary.window is not None:
             return None
-        if sight.state.residency is not Residency.READY and not coherence.filler.is_idle(shard, sight.state.residency):
+        if summary.state.residency is not Residency.READY and not coherence.filler.is_idle(
+            shard, summary.state.residency
+        ):
             return None
-        ready += sight.counts.ready
+        ready += summary.counts.ready
     return ready
 
 

@@ -22,7 +22,7 @@ from contextlib import suppress
 import structlog
 
 from cqs import ids
-from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, Sight, State
+from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, ShardSummary, State
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.unserved import Progress, Unserved, Waiting
 from cqs.pool import Pool, tenant_of
@@ -64,9 +64,9 @@ async def step(engine: Engine) -> None:
     clock, due, unsuspected = engine.clock, _list_due(engine), 0
     for start in range(0, len(due), SURVEYED_MAX):
         batch = due[start : start + SURVEYED_MAX]
-        sights = await _survey(engine, [shard for queue, _ in batch for shard in queue.list_readable()])
+        summaries = await _survey(engine, [shard for queue, _ in batch for shard in queue.list_readable()])
         for queue, unserved in batch:
-            own = [sights[one.storage_id] for one in queue.list_readable()]
+            own = [summaries[one.storage_id] for one in queue.list_readable()]
             is_calm = unserved.waiting is None and all(map(_is_calm, own))
             if is_calm and unserved.unreadable_s is None:
                 unsuspected += 1
@@ -78,7 +78,7 @@ async def step(engine: Engine) -> None:
                 await _check(engine, queue, unserved)
                 unserved.unreadable_s = None
             except StoreUnavailable:
-                is_empty = is_calm and not any(sight and sight.counts.in_flight for sight in own)
+                is_empty = is_calm and not any(summary and summary.counts.in_flight for summary in own)
                 is_damaged = queue.key in engine.coherence.damaged.count()
                 _note_unreadable(unserved, began_s, is_empty=is_empty and not is_damaged)
             except Exception as error:
@@ -111,16 +111,16 @@ def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
     return sorted(due, key=lambda pair: pair[1].checked_s)
 
 
-async def _survey(engine: Engine, shards: Sequence[Queue]) -> dict[int, Sight | None]:
+async def _survey(engine: Engine, shards: Sequence[Queue]) -> dict[int, ShardSummary | None]:
     """By storage id; None = the cache does not answer."""
-    sights: Sequence[Sight | None] = [None] * len(shards)
+    summaries: Sequence[ShardSummary | None] = [None] * len(shards)
     with suppress(CacheUnavailable):
-        sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
-    return {shard.storage_id: sight for shard, sight in zip(shards, sights, strict=True)}
+        summaries = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    return {shard.storage_id: summary for shard, summary in zip(shards, summaries, strict=True)}
 
 
-def _is_calm(sight: Sight | None) -> bool:
-    return sight is not None and sight.state.residency is Residency.READY and not sight.counts.ready
+def _is_calm(summary: ShardSummary | None) -> bool:
+    return summary is not None and summary.state.residency is Residency.READY and not summary.counts.ready
 
 
 async def _check(engine: Engine, queue: Queue, unserved: Unserved) -> None:
@@ -156,8 +156,10 @@ async def _list_deliverable(engine: Engine, shard: Queue, unserved: Unserved) ->
     progress = unserved.progress.setdefault(shard.storage_id, Progress(rest, set()))
     behind, rest = await _read_entries(engine, shard, max(rest, progress.start))
     if shard.settings.is_fifo:
-        sight = (await _survey(engine, [shard]))[shard.storage_id]
-        end = sight.window.overflow.lowest if sight and sight.window else ids.END  # The overflow waits by the rules.
+        summary = (await _survey(engine, [shard]))[shard.storage_id]
+        end = (
+            summary.window.overflow.lowest if summary and summary.window else ids.END
+        )  # The overflow waits by the rules.
         behind = [one for one in behind if one.group not in progress.groups and one.address < end]
         rest = rest if rest is not None and rest < end else None
     found = await _filter_deliverable(engine, shard, front + behind)

@@ -27,7 +27,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cqs.action_table import SQS
-from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, ShardSummary
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.metrics import declarations as d
@@ -103,7 +103,7 @@ class Sampler:
         self._is_first_round = not engine.cluster.is_standalone
         self._samples = 0
         self._sends, self._cache_calls, self._store_calls = (
-            histogram.Lately(metric) for metric in (d.REQUEST_SECONDS, d.CACHE_SECONDS, d.STORE_SECONDS)
+            histogram.IntervalHistogram(metric) for metric in (d.REQUEST_SECONDS, d.CACHE_SECONDS, d.STORE_SECONDS)
         )
 
     async def sample(self, spread_s: float = 0.0) -> None:
@@ -201,19 +201,19 @@ def _admit(engine: Engine) -> None:
             table.meet(queue_now)
 
 
-async def survey(engine: Engine, queues: Sequence[Queue]) -> list[Sight | None]:
+async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary | None]:
     """Counts these queues now, each over its readable shards; None = the cache of one is unreachable. Records depths.
     A queue of which the cache has lost a shard is absent, and keeps its last depth. An empty one has a depth only if it
     has series."""
     shards = [shard for queue in queues for shard in queue.list_shards()]
     try:
-        sights, lost = await _survey_shards(engine, shards)
+        summaries, lost = await _survey_shards(engine, shards)
     except CacheUnavailable:
         return [None] * len(queues)
-    found: list[Sight | None] = []
+    found: list[ShardSummary | None] = []
     for queue in queues:
         readable = queue.list_readable()
-        own = [sight for shard in readable if (sight := sights[shard.storage_id]) is not None]
+        own = [summary for shard in readable if (summary := summaries[shard.storage_id]) is not None]
         if len(own) < len(readable):
             found.append(None)
             continue
@@ -225,46 +225,48 @@ async def survey(engine: Engine, queues: Sequence[Queue]) -> list[Sight | None]:
             any(shard in engine.coherence.activity for shard in readable)
             or engine.metrics.queues.get(queue.key) is not None
         ):
-            engine.metrics.depths.put(depth_of(engine, queue, [sight.counts for sight in own]))
+            engine.metrics.depths.put(depth_of(engine, queue, [summary.counts for summary in own]))
         else:
             engine.metrics.depths.forget(queue.uid)
     return found
 
 
-async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[int, Sight | None], set[int]]:
+async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[int, ShardSummary | None], set[int]]:
     """By storage id: what the cache has of each shard, and which it has lost; those are refilled. Records activity,
     and epochs, which saves the next send a lookup."""
     coherence = engine.coherence
     seen = list(zip(shards, await coherence.idle.survey(list(map(shard_of, shards))), strict=True))
-    absent = [shard for shard, sight in seen if sight and sight.state.residency is Residency.ABSENT]
+    absent = [shard for shard, summary in seen if summary and summary.state.residency is Residency.ABSENT]
     # Only a shard that is known to be at home here counts as lost.
     await read_homes(engine.cluster.homes, [shard for shard in absent if shard in coherence.activity])
     lost = []
-    for shard, sight in seen:
-        if sight is not None and coherence.filler.is_lost(shard, sight.state.residency):
+    for shard, summary in seen:
+        if summary is not None and coherence.filler.is_lost(shard, summary.state.residency):
             lost.append(shard)
-        elif sight is not None:
-            if sight.state.epoch:
-                coherence.epochs.record(shard_of(shard), sight.state.epoch)
-            coherence.activity.record(shard, sight)
+        elif summary is not None:
+            if summary.state.epoch:
+                coherence.epochs.record(shard_of(shard), summary.state.epoch)
+            coherence.activity.record(shard, summary)
     coherence.filler.start_lost(lost)
-    sights = {shard.storage_id: sight and _mark_uncounted(complete_age(engine, shard, sight)) for shard, sight in seen}
-    return sights, {one.storage_id for one in lost}
+    summaries = {
+        shard.storage_id: summary and _mark_uncounted(complete_age(engine, shard, summary)) for shard, summary in seen
+    }
+    return summaries, {one.storage_id for one in lost}
 
 
-def _mark_uncounted(sight: Sight) -> Sight:
+def _mark_uncounted(summary: ShardSummary) -> ShardSummary:
     """A partial shard is shown as being filled until its overflow is counted."""
-    if sight.window is None or sight.is_counted:
-        return sight
-    return Sight(ShardState(Residency.INITIALIZING, sight.state.epoch), sight.counts)
+    if summary.window is None or summary.is_counted:
+        return summary
+    return ShardSummary(ShardState(Residency.INITIALIZING, summary.state.epoch), summary.counts)
 
 
-def _combine(shards: Sequence[Sight], is_lost: bool) -> Sight:
+def _combine(shards: Sequence[ShardSummary], is_lost: bool) -> ShardSummary:
     """Several shards as one, without an epoch. Those that are absent and not lost are taken for empty."""
     present = set() if is_lost else {one.state.residency for one in shards}
     residency = next((one for one in (Residency.INITIALIZING, Residency.READY) if one in present), Residency.ABSENT)
     counts = add_counts([one.counts for one in shards])
-    return Sight(ShardState(residency, 0), counts, sum(one.stranded for one in shards))
+    return ShardSummary(ShardState(residency, 0), counts, sum(one.stranded for one in shards))
 
 
 def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:

@@ -29,7 +29,7 @@ async def build_mounts(
     secret: bytes,
     accounts: Accounts,
     config: Config,
-    lately: list[RecentEvents],
+    console_listeners: list[RecentEvents],
     cache: CacheServers,
     troubles: Callable[[], Sequence[str]] = tuple,
     admission: Admission | None = None,
@@ -38,10 +38,10 @@ async def build_mounts(
     without, as sentences."""
     mounts = build_metrics_mounts(engine, config)
     mounts |= build_certificate_apps(engine.signing_keys, engine.tuning.certificate_base_url)
-    if lately:
+    if console_listeners:
         from cqs.runtime.console_mount import build_console_app
 
         mounts[PREFIX] = await build_console_app(
-            engine, secret, accounts, config, lately[0], cache, troubles, admission or Admission()
+            engine, secret, accounts, config, console_listeners[0], cache, troubles, admission or Admission()
         )
     return mounts

@@ -25,7 +25,7 @@ from cqs.runtime import backends, declared_users, identities, wiring
 from cqs.runtime.sealing import require_encryption
 from cqs.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
-from cqs.store.election import Election, Fitness
+from cqs.store.election import Election, StandbyHealth
 from cqs.store.interface import PairServer
 from cqs.util.tasks import report_failure
 
@@ -93,25 +93,25 @@ async def _keep_rehearsing(
     loop = asyncio.get_running_loop()
     clock = backend.shared_clock or SystemClock()
 
-    def publish(fitness: Fitness) -> None:
-        if (reason := fitness.failure or fitness.trouble) and fitness[:3] != election.fitness[:3]:
-            _log.warning("rehearsal_failed" if not fitness.is_proved else "trouble", reason=reason)
-        elif fitness.is_proved and not election.fitness.is_proved:
+    def publish(health: StandbyHealth) -> None:
+        if (reason := health.failure or health.trouble) and health[:3] != election.health[:3]:
+            _log.warning("rehearsal_failed" if not health.is_proved else "trouble", reason=reason)
+        elif health.is_proved and not election.health.is_proved:
             _log.info("rehearsed")
-        election.fitness = fitness
+        election.health = health
 
     while True:
         began_s, began_ms = clock.monotonic_s(), clock.now_ms()
-        late = loop.call_later(REHEARSAL_S_MAX, publish, Fitness(trouble=_SLOW))
+        late = loop.call_later(REHEARSAL_S_MAX, publish, StandbyHealth(trouble=_SLOW))
         try:
             troubles = [*await _rehearse(config, backend), find_trouble()]
         except Exception as error:
-            publish(Fitness(failure=report_failure(error)))
+            publish(StandbyHealth(failure=report_failure(error)))
             pause_s = RETRY_S
         else:
             took_s = clock.monotonic_s() - began_s
             if took_s < REHEARSAL_S_MAX:
-                publish(Fitness(is_proved=True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
+                publish(StandbyHealth(is_proved=True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
             pause_s = max(REHEARSE_S, PAUSE_FACTOR * took_s)
         finally:
             late.cancel()

@@ -17,7 +17,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from cqs.cache.interface import Counts, Entry, Residency, Sight, State
+from cqs.cache.interface import Counts, Entry, Residency, ShardSummary, State
 from cqs.coherence.loading.fill import LOAD_S_MAX, POLL_S
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
@@ -67,7 +67,7 @@ async def count_each(engine: Engine, queues: Sequence[Queue]) -> list[Counts]:
     return counted
 
 
-async def _count_stored(engine: Engine, queue: Queue, snapshot: Sight) -> Counts:
+async def _count_stored(engine: Engine, queue: Queue, snapshot: ShardSummary) -> Counts:
     too_many = f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
     if snapshot.counts.ready > STORED_MAX:
         raise CacheUnavailable(too_many)
@@ -99,12 +99,14 @@ def add_counts(shards: Sequence[Counts]) -> Counts:
     return Counts(**sums, oldest_ms=oldest_ms, head_ms=_find_earliest(one.head_ms for one in shards))
 
 
-def complete_age(engine: Engine, shard: Queue, sight: Sight) -> Sight:
+def complete_age(engine: Engine, shard: Queue, summary: ShardSummary) -> ShardSummary:
     """Returns the snapshot with the age that the store gave (`cqs.node.ages`), if the cache only has a sample."""
     stored_ms = engine.metrics.depths.stored_oldest_ms.get(shard.storage_id)
-    if stored_ms is None or sight.is_age_exact:
-        return sight
-    return replace(sight, counts=replace(sight.counts, oldest_ms=_find_earliest([stored_ms, sight.counts.oldest_ms])))
+    if stored_ms is None or summary.is_age_exact:
+        return summary
+    return replace(
+        summary, counts=replace(summary.counts, oldest_ms=_find_earliest([stored_ms, summary.counts.oldest_ms]))
+    )
 
 
 def _find_earliest(times_ms: Iterable[int | None]) -> int | None:
@@ -154,13 +156,13 @@ def _list_readable(queues: Sequence[Queue]) -> list[Queue]:
     return [shard for queue in queues for shard in queue.list_readable()]
 
 
-def _may_hold(engine: Engine, queue: Queue, snapshot: Sight) -> bool:
+def _may_hold(engine: Engine, queue: Queue, snapshot: ShardSummary) -> bool:
     counts, state = snapshot.counts, snapshot.state.residency
     is_unknown = state is Residency.INITIALIZING or engine.coherence.filler.is_lost(queue, state)
     return bool(is_unknown or counts.ready or counts.in_flight or counts.delayed)
 
 
-async def _take_snapshots(engine: Engine, queues: Sequence[Queue]) -> list[Sight]:
+async def _take_snapshots(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary]:
     snapshots = await engine.coherence.idle.survey([shard_of(queue) for queue in queues])
     found = [complete_age(engine, queue, one) for queue, one in zip(queues, snapshots, strict=True) if one is not None]
     if len(found) < len(queues):

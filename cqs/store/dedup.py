@@ -78,14 +78,14 @@ class Claims:
                 blocker.append_ended = blocker.append_ended or asyncio.Event()
                 await blocker.append_ended.wait()
         expires_ms = self._now_ms() + window_ms
-        return [[self._claim_one(queue, wish, expires_ms) for wish in wanted] for queue, wanted in parts]
+        return [[self._claim_one(queue, request, expires_ms) for request in wanted] for queue, wanted in parts]
 
     def _blocker(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]]) -> _Pending | None:
         for queue, wanted in parts if self._pending else ():
             storage_id = queue.storage_id
-            for wish in wanted:
-                pending = self._pending.get((storage_id, wish.scope, wish.dedup_id)) if wish.dedup_id else None
-                if pending is not None and pending.held.address != wish.address:
+            for request in wanted:
+                pending = self._pending.get((storage_id, request.scope, request.dedup_id)) if request.dedup_id else None
+                if pending is not None and pending.held.address != request.address:
                     return pending
         return None
 
@@ -99,19 +99,19 @@ class Claims:
         else:
             self.release([address])
 
-    def _claim_one(self, queue: Queue, wish: Wanted, expires_ms: int) -> Claim:
-        if not wish.dedup_id:
-            return Claim(wish.address, self._next_sequence(queue.shard_uid), True)
-        key = (queue.storage_id, wish.scope, wish.dedup_id)
+    def _claim_one(self, queue: Queue, request: Wanted, expires_ms: int) -> Claim:
+        if not request.dedup_id:
+            return Claim(request.address, self._next_sequence(queue.shard_uid), True)
+        key = (queue.storage_id, request.scope, request.dedup_id)
         pending = self._pending.get(key)
         if pending is not None:
             held = pending.held
-            return Claim(held.address, held.sequence, held.address == wish.address)
+            return Claim(held.address, held.sequence, held.address == request.address)
         known = self._confirmed.get(key)
         if known is not None and known.expires_ms > self._now_ms():
             return Claim(known.address, known.sequence, False)
-        held = Held(wish.address, self._next_sequence(queue.shard_uid), expires_ms)
-        self._pending[key] = self._pending_by_address[wish.address] = _Pending(key, held)
+        held = Held(request.address, self._next_sequence(queue.shard_uid), expires_ms)
+        self._pending[key] = self._pending_by_address[request.address] = _Pending(key, held)
         return Claim(held.address, held.sequence, True)
 
     def _next_sequence(self, queue_uid: int) -> int:

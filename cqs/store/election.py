@@ -16,7 +16,7 @@ STANDING_BY = "This server stands by."
 """Begins the refusal of a standby that could take over."""
 
 
-class Fitness(NamedTuple):
+class StandbyHealth(NamedTuple):
     """What a standby has learned by rehearsing a takeover; texts are sentences."""
 
     is_proved: bool = False
@@ -31,7 +31,7 @@ class Fitness(NamedTuple):
 class Election(Protocol):
     """Belongs to one event loop. Only `open` raises for a store that fails; the others put that into `refusal`."""
 
-    fitness: Fitness
+    health: StandbyHealth
     """For the standby to set. A term resets it."""
     is_leaving: bool
     """For a server that stops to set: it begins no more terms."""

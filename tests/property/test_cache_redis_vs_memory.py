@@ -253,9 +253,9 @@ class TwinMachine(RuleBasedStateMachine):
 
     @invariant()
     def same_numbers(self) -> None:
-        sights = [sight for (sight,) in self.twins.ask(lambda cache: cache.survey([self.shard])) if sight]
-        (one, none), (two, also_none) = [(sight.counts, sight.stranded) for sight in sights]
-        if not sights[0].is_age_exact:  # Each has its own sample, which includes the head.
+        summaries = [summary for (summary,) in self.twins.ask(lambda cache: cache.survey([self.shard])) if summary]
+        (one, none), (two, also_none) = [(summary.counts, summary.stranded) for summary in summaries]
+        if not summaries[0].is_age_exact:  # Each has its own sample, which includes the head.
             assert all(each.head_ms is None or (each.oldest_ms or inf) <= each.head_ms for each in (one, two))
             one = msgspec.structs.replace(one, oldest_ms=two.oldest_ms)
         assert (one, none, also_none) == (two, 0, 0)

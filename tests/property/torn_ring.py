@@ -57,8 +57,8 @@ class TornRing:
     async def confirm(self, _: int, addresses: Sequence[int], __: int) -> None:
         await self._write({(CONFIRMATION, address): (0, True) for address in addresses})
 
-    async def delete(self, _: int, addresses: Sequence[int], *, is_unsaid: bool) -> None:
-        assert is_unsaid
+    async def delete(self, _: int, addresses: Sequence[int], *, is_rollback: bool) -> None:
+        assert is_rollback
         await self._write({(kind, address): (1, False) for address in addresses for kind in (MESSAGE, CONFIRMATION)})
 
     async def _write(self, cells: dict[_Cell, tuple[int, bool]]) -> None:

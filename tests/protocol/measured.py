@@ -17,7 +17,7 @@ from cqs.event_listener import CompositeListener
 from cqs.metrics.node import NodeMetrics
 from cqs.node.statistics import Sampler
 from tests.engine import Bench, make_bench
-from tests.protocol.world import Answer, Door, World, make_world
+from tests.protocol.world import Answer, ApiHarness, Door, make_world
 
 OPENMETRICS = "application/openmetrics-text; version=1.0.0"
 
@@ -34,7 +34,7 @@ async def measured_bench(metrics: NodeMetrics | None = None, **parts: Any) -> Be
 class Measured:
     """The world, its listening server, and the contents of its pages."""
 
-    world: World
+    world: ApiHarness
     door: Door
 
     @property

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from cqs.shapes.shape import Shape
-from tests.protocol.world import FIFO, STANDARD, World, form_request, headers_of, make_world
+from tests.protocol.world import FIFO, STANDARD, ApiHarness, form_request, headers_of, make_world
 
 NAMESPACE = "http://queue.amazonaws.com/doc/2012-11-05/"
 TEXT = {"DataType": "String", "StringValue": "v"}
@@ -24,7 +24,7 @@ NOTHING = [
 ]
 
 
-async def received(world: World, **members: object) -> dict[str, object]:
+async def received(world: ApiHarness, **members: object) -> dict[str, object]:
     reply = await world.json("ReceiveMessage", QueueUrl=STANDARD, **members)
     (message,) = json.loads(reply.body)["Messages"]
     assert isinstance(message, dict)

@@ -14,7 +14,7 @@ from cqs.service.engine import Tuning
 from cqs.testing import Server
 from tests.engine import make_bench
 from tests.protocol.case import Meaning, by_name
-from tests.protocol.world import BASE, World, make_world
+from tests.protocol.world import BASE, ApiHarness, make_world
 from tests.unit.api.signed_world import make_signed_world, said
 from tests.unit.auth.auth_node import OURS
 
@@ -40,7 +40,7 @@ OTHERS = [
 protocols = pytest.mark.parametrize("encode", [Meaning.as_json, Meaning.as_form])
 
 
-async def creating_world() -> World:
+async def creating_world() -> ApiHarness:
     return await make_world(bench=await make_bench(tuning=ON))
 
 

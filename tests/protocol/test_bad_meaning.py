@@ -10,12 +10,12 @@ import pytest
 from cqs.api.request import Request
 from tests.protocol import corpus_messages, corpus_queues
 from tests.protocol.case import Meaning, by_name
-from tests.protocol.world import STANDARD, World, code_of, headers_of, make_world, text_of
+from tests.protocol.world import STANDARD, ApiHarness, code_of, headers_of, make_world, text_of
 
 FLIPPED_CHARACTER = 30
 
 
-async def placeholders(world: World) -> dict[str, str]:
+async def placeholders(world: ApiHarness) -> dict[str, str]:
     """Returns the values for the placeholders of the corpus."""
     handle = await world.handle()
     other = "A" if handle[FLIPPED_CHARACTER] != "A" else "B"

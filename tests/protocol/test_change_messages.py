@@ -11,17 +11,17 @@ from cqs.errors import OutcomeUnknown, ServiceUnavailable
 from cqs.service import by_id, revisibility
 from cqs.service.by_id import IDS_MAX
 from tests.protocol.extension_world import peeked, refused, told, world_with
-from tests.protocol.world import BASE, STANDARD, World
+from tests.protocol.world import BASE, STANDARD, ApiHarness
 
 NOBODY = "00000000-0000-4000-8000-000000000000"
 
 
-async def ids(world: World, state: str = "ready") -> list[str]:
+async def ids(world: ApiHarness, state: str = "ready") -> list[str]:
     found = await told(world, "PeekMessages", State=state)
     return [message["MessageId"] for message in found["Messages"]]
 
 
-async def change(world: World, what: str, *message_ids: str, **more: Any) -> dict[str, Any]:
+async def change(world: ApiHarness, what: str, *message_ids: str, **more: Any) -> dict[str, Any]:
     return await told(world, "ChangeMessages", Change=what, MessageIds=list(message_ids), **more)
 
 

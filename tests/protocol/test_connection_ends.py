@@ -262,8 +262,8 @@ async def test_a_large_answer_that_its_client_aborts_is_not_delivered(scene):
 
     for _ in range(10):
         await scene.world.bench.send(scene.world.standard, LARGE)
-    wish = {"QueueUrl": STANDARD, "MaxNumberOfMessages": 10}
-    client = await scene.connect(wire(json_request("ReceiveMessage", json.dumps(wish).encode())))
+    options = {"QueueUrl": STANDARD, "MaxNumberOfMessages": 10}
+    client = await scene.connect(wire(json_request("ReceiveMessage", json.dumps(options).encode())))
     assert await asyncio.to_thread(client.recv, 1) == b"H"
 
     reset(client)

@@ -6,13 +6,13 @@ import json
 
 from cqs.queue import Queue, Redrive
 from cqs.service.moves import tasks as move_tasks
-from tests.protocol.world import BASE, World, make_world
+from tests.protocol.world import BASE, ApiHarness, make_world
 from tests.unit.service.moves.dead_letters import carry_out
 
 TOLD = ["ApproximateReceiveCount", "ApproximateFirstReceiveTimestamp"]
 
 
-async def chain(world: World, *names: str) -> list[Queue]:
+async def chain(world: ApiHarness, *names: str) -> list[Queue]:
     """Creates queues, each of which is the dead-letter queue of the one before, after one receive."""
     made: list[Queue] = []
     for name in reversed(names):
@@ -21,7 +21,7 @@ async def chain(world: World, *names: str) -> list[Queue]:
     return made[::-1]
 
 
-async def receive(world: World, queue: Queue) -> list[str]:
+async def receive(world: ApiHarness, queue: Queue) -> list[str]:
     """Returns receive count and first receive time of the message, [] for none. Each receive is a second after the last
     one."""
     world.bench.clock.advance_ms(1_000)

@@ -21,7 +21,7 @@ from cqs.api import operations
 from cqs.api.request import Reply, Request
 from cqs.queue import QueueName
 from tests.protocol.case import Meaning
-from tests.protocol.world import FIFO, STANDARD, World, make_world
+from tests.protocol.world import FIFO, STANDARD, ApiHarness, make_world
 
 pytestmark = pytest.mark.slow
 
@@ -119,7 +119,7 @@ def requests(draw: st.DrawFn) -> Request:
     return request
 
 
-async def asked(world: World, request: Request) -> Reply:
+async def asked(world: ApiHarness, request: Request) -> Reply:
     """Returns the response of a world that has its queues, whatever was deleted before."""
     for name in ("orders", "orders.fifo"):
         if world.bench.engine.registry.get(QueueName("000000000000", name)) is None:
@@ -148,7 +148,7 @@ def runner() -> Any:
 
 
 @pytest.fixture(scope="module")
-def world(runner: asyncio.Runner) -> World:
+def world(runner: asyncio.Runner) -> ApiHarness:
     return runner.run(make_world())
 
 
@@ -156,11 +156,11 @@ def world(runner: asyncio.Runner) -> World:
     max_examples=EXAMPLES_MAX, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
 @given(request=requests())
-def test_no_mutated_request_is_ever_our_fault(runner: asyncio.Runner, world: World, request: Request) -> None:
+def test_no_mutated_request_is_ever_our_fault(runner: asyncio.Runner, world: ApiHarness, request: Request) -> None:
     check(runner.run(asked(world, request)))
 
 
-def test_no_random_bytes_are_ever_our_fault(runner: asyncio.Runner, world: World) -> None:
+def test_no_random_bytes_are_ever_our_fault(runner: asyncio.Runner, world: ApiHarness) -> None:
     """More of the same, as fast as possible, without Hypothesis."""
     rng = random.Random(2026)
     seeds = [request for case in GOOD for request in (case.as_json(), case.as_form())]

@@ -11,7 +11,16 @@ import pytest
 from cqs.api.actions import parameters
 from cqs.api.request import Reply, Request
 from cqs.service import delete
-from tests.protocol.world import FIFO, STANDARD, World, json_request, make_world, read_answer, until_waiting, wire_of
+from tests.protocol.world import (
+    FIFO,
+    STANDARD,
+    ApiHarness,
+    json_request,
+    make_world,
+    read_answer,
+    until_waiting,
+    wire_of,
+)
 from tests.waiting import eventually
 
 POLL = json_request(
@@ -63,7 +72,7 @@ async def test_a_poll_ends_when_its_client_disconnects(is_fast: bool, monkeypatc
 class GoneBeforeTheAnswer:
     """A dispatcher whose response is ready only after its client has disconnected."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ApiHarness) -> None:
         self._dispatcher = world.dispatcher
         self.engine, self.is_pipelined = world.dispatcher.engine, False
         self.has_found = asyncio.Event()
@@ -99,8 +108,8 @@ async def test_a_repeated_receive_keeps_what_the_first_answer_could_not_deliver(
     world = await make_world()
     await world.bench.send(world.fifo, "first", "second")
     slow = GoneBeforeTheAnswer(world)
-    wish = {"QueueUrl": FIFO, "ReceiveRequestAttemptId": "attempt", "MaxNumberOfMessages": 1}
-    poll = json_request("ReceiveMessage", json.dumps(wish).encode())
+    options = {"QueueUrl": FIFO, "ReceiveRequestAttemptId": "attempt", "MaxNumberOfMessages": 1}
+    poll = json_request("ReceiveMessage", json.dumps(options).encode())
     async with world.listening(dispatcher=slow) as door:
         _, writer = await door.connect()
         writer.write(wire_of(poll))

@@ -6,12 +6,12 @@ import json
 from typing import Any
 from urllib.parse import urlencode
 
-from tests.protocol.world import STANDARD, World, form_request, make_world
+from tests.protocol.world import STANDARD, ApiHarness, form_request, make_world
 
 ACCEPTS = (b"Accept", b"application/json, text/plain, */*")
 
 
-async def answered(world: World, action: str, **parameters: str) -> dict[str, Any]:
+async def answered(world: ApiHarness, action: str, **parameters: str) -> dict[str, Any]:
     """Returns the content of the response, without the request id."""
     reply = await world.dispatcher.dispatch(
         form_request(urlencode({"Action": action, "QueueUrl": STANDARD} | parameters).encode(), ACCEPTS)

@@ -15,12 +15,12 @@ from cqs.errors import AccessDenied, StoreUnavailable
 from cqs.identity import Caller
 from cqs.queue import Queue
 from tests.protocol.extension_world import peeked, refused, told, world_with
-from tests.protocol.world import FIFO, STANDARD, World, make_world
+from tests.protocol.world import FIFO, STANDARD, ApiHarness, make_world
 
 TEXT = {"DataType": "String", "StringValue": "blue"}
 
 
-async def first_id(world: World, url: str = STANDARD, state: str = "ready") -> str:
+async def first_id(world: ApiHarness, url: str = STANDARD, state: str = "ready") -> str:
     return str((await told(world, "PeekMessages", QueueUrl=url, State=state))["Messages"][0]["MessageId"])
 
 
@@ -168,7 +168,7 @@ async def test_each_right_is_needed(missing: str, members: dict[str, object]) ->
         origins=Origins(),
         base_urls=BaseUrls(),
     )
-    limited = World(world.bench, dispatcher, world.standard, world.fifo)
+    limited = ApiHarness(world.bench, dispatcher, world.standard, world.fifo)
 
     code, _ = await refused(
         limited, "ResendMessage", MessageId=await first_id(world), DestinationQueueUrl=url, **members

@@ -31,7 +31,7 @@ from cqs.runtime import wiring
 from cqs.tracing import Tracing
 from cqs.tracing.origins import parse_traceparent, parse_xray
 from cqs.tracing.provider import build_provider
-from tests.protocol.world import STANDARD, World, form_request, json_request, make_world, wire_of
+from tests.protocol.world import STANDARD, ApiHarness, form_request, json_request, make_world, wire_of
 
 TRACE, SPAN = "5759e988bd862e3fe1be46a994272793", "53995c3f42cd8ad8"
 TRACEPARENT = f"00-{TRACE}-{SPAN}-01"
@@ -43,7 +43,7 @@ TOPIC = "arn:aws:sns:us-east-1:000000000000:events"
 class Traced:
     """A world whose calls create spans, and the finished spans."""
 
-    world: World
+    world: ApiHarness
     exporter: InMemorySpanExporter
 
     async def call(self, action: str, headers: Sequence[tuple[bytes, bytes]] = (), **members: object) -> None:

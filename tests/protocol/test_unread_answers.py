@@ -14,7 +14,7 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, PROBE, answer, wire
-from tests.protocol.world import ANSWER_S_MAX, Door, World, json_request, make_world, until_waiting
+from tests.protocol.world import ANSWER_S_MAX, ApiHarness, Door, json_request, make_world, until_waiting
 from tests.waiting import eventually
 
 BODY_SIZE = 1_000_000
@@ -26,7 +26,7 @@ REQUESTS = 8
 """So many that their responses exceed the kernel's buffers of a connection."""
 
 
-async def large() -> World:
+async def large() -> ApiHarness:
     world = await make_world()
     await world.bench.send(world.standard, "." * BODY_SIZE)
     return world

@@ -43,7 +43,7 @@ ANSWER_S_MAX = 90.0
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class ApiHarness:
     bench: Bench
     dispatcher: Dispatcher
     standard: Queue
@@ -118,7 +118,7 @@ class Door:
             writer.close()
 
 
-async def until_waiting(world: World, count: int = 1) -> None:
+async def until_waiting(world: ApiHarness, count: int = 1) -> None:
     """Lets other tasks run until that many receives wait."""
     await eventually(lambda: len(world.bench.engine.waiters) == count)
 
@@ -133,7 +133,7 @@ async def read_answer(reader: asyncio.StreamReader) -> Answer:
 
 async def make_world(
     *, waits: bool = False, bench: Bench | None = None, is_strict: bool = False, origins: Origins | None = None
-) -> World:
+) -> ApiHarness:
     bench = bench or await make_bench(tuning=Tuning(is_local=True))
     standard = await bench.create("orders")
     fifo = await bench.create("orders.fifo")
@@ -147,7 +147,7 @@ async def make_world(
         base_urls=BaseUrls(),
         is_strict=is_strict,
     )
-    return World(bench, dispatcher, standard, fifo)
+    return ApiHarness(bench, dispatcher, standard, fifo)
 
 
 def json_request(action: str, body: bytes, *more: tuple[bytes, bytes], target: bytes = b"/") -> Request:

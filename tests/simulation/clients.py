@@ -30,7 +30,7 @@ from tests.simulation.plan import BY_POP, BY_TAG, FIFO, POOL, STANDARD
 from tests.simulation.trace import FAULT
 
 if TYPE_CHECKING:
-    from tests.simulation.world import World
+    from tests.simulation.world import Simulation
 
 ACCOUNT = "000000000000"
 TIMEOUT_S = 8.0
@@ -50,7 +50,7 @@ BURST_SHARE = 0.25
 class Clients:
     """Those of one queue, and of its dead-letter queue."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: Simulation, name: str) -> None:
         self._world, self._name = world, name
         self._rng, self._history, self._loop = world.rng, world.history, world.loop
         self.is_fifo = name == FIFO

@@ -18,7 +18,7 @@ from tests.simulation.trace import FAULT
 
 if TYPE_CHECKING:
     from tests.simulation.node import SimulatedNode
-    from tests.simulation.world import World
+    from tests.simulation.world import Simulation
 
 CALLS = (
     ("append",), ("put",), ("delete", "remove"), ("take",), ("lease",), ("read", "filter_stored", "leases"),
@@ -31,28 +31,28 @@ STALL_PERIOD_S = 5.0
 
 
 @contextmanager
-def kill_node(world: World, node: SimulatedNode):
+def kill_node(world: Simulation, node: SimulatedNode):
     node.kill()
     yield
     node.start()
 
 
 @contextmanager
-def kill_leader(world: World, node: SimulatedNode):
+def kill_leader(world: Simulation, node: SimulatedNode):
     leaders = [one for one in world.list_serving(world.hosts) if one.engine.cluster.leadership.is_held]
     with kill_node(world, leaders[0] if leaders else node):
         yield
 
 
 @contextmanager
-def stop_node(world: World, node: SimulatedNode):
+def stop_node(world: Simulation, node: SimulatedNode):
     node.stop()
     yield
     node.start()
 
 
 @contextmanager
-def pause_node(world: World, node: SimulatedNode):
+def pause_node(world: Simulation, node: SimulatedNode):
     if process := node.process:
         process.suspend()
     world.history.touches[node.name].append(pause := Call(queue="", began=world.loop.ms))
@@ -63,13 +63,13 @@ def pause_node(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def cut_off_from_store(world: World, node: SimulatedNode):
+def cut_off_from_store(world: Simulation, node: SimulatedNode):
     with _holding(world.network.cuts, (node.name, STORE)):
         yield
 
 
 @contextmanager
-def lose_partition(world: World, node: SimulatedNode):
+def lose_partition(world: Simulation, node: SimulatedNode):
     """The replicas of one partition do not answer another node, which goes on serving without what it reads there."""
     other = world.rng.choice([name for name in world.nodes if name != node.name])
     with _holding(world.network.cuts, (other, world.rng.choice(("dirty_marks", "read_announcements", "beat")))):
@@ -77,13 +77,13 @@ def lose_partition(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def cut_off_from_cache(world: World, node: SimulatedNode):
+def cut_off_from_cache(world: Simulation, node: SimulatedNode):
     with _holding(world.network.cuts, (node.name, _pick_host(world, node).name)):
         yield
 
 
 @contextmanager
-def kill_cache(world: World, node: SimulatedNode):
+def kill_cache(world: Simulation, node: SimulatedNode):
     host = _pick_host(world, node)
     host.kill()
     yield
@@ -92,7 +92,7 @@ def kill_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def flush_cache(world: World, node: SimulatedNode):
+def flush_cache(world: Simulation, node: SimulatedNode):
     """Again and again, since races with a fill need many fills."""
 
     async def flush() -> None:
@@ -108,14 +108,14 @@ def flush_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def stall_and_flush(world: World, node: SimulatedNode):
+def stall_and_flush(world: Simulation, node: SimulatedNode):
     _pick_host(world, node).flush()
     with pause_node(world, node):
         yield
 
 
 @contextmanager
-def pause_cache(world: World, node: SimulatedNode):
+def pause_cache(world: Simulation, node: SimulatedNode):
     host = _pick_host(world, node)
     host.is_paused = True
     yield
@@ -123,7 +123,7 @@ def pause_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def stall_caches(world: World, node: SimulatedNode):
+def stall_caches(world: Simulation, node: SimulatedNode):
     """All servers of a data centre stall together, again and again, as in throttled containers."""
 
     async def stall() -> None:
@@ -145,7 +145,7 @@ def stall_caches(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def revert_cache(world: World, node: SimulatedNode):
+def revert_cache(world: Simulation, node: SimulatedNode):
     """At the end, a server returns with its run id and the data that it had at the beginning."""
     host = _pick_host(world, node)
     snapshot = host.cache.take_snapshot()
@@ -154,7 +154,7 @@ def revert_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def change_servers(world: World, node: SimulatedNode):
+def change_servers(world: Simulation, node: SimulatedNode):
     """An operator removes a server that is listed, or adds one that is not."""
     name = _pick_host(world, node).name
 
@@ -168,19 +168,19 @@ def change_servers(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def disturb_store(world: World, node: SimulatedNode):
+def disturb_store(world: Simulation, node: SimulatedNode):
     with _holding(world.network.store_weather, _draw_weather(world)):
         yield
 
 
 @contextmanager
-def disturb_cache(world: World, node: SimulatedNode):
+def disturb_cache(world: Simulation, node: SimulatedNode):
     with _holding(world.network.cache_weather, _draw_weather(world)):
         yield
 
 
 @contextmanager
-def part_datacenters(world: World, node: SimulatedNode):
+def part_datacenters(world: Simulation, node: SimulatedNode):
     partition = Call(queue="", began=world.loop.ms)
     world.history.partitions.append(partition)
     world.keyspace.is_parted = True
@@ -190,7 +190,7 @@ def part_datacenters(world: World, node: SimulatedNode):
 
 
 @contextmanager
-def move_traffic(world: World, node: SimulatedNode):
+def move_traffic(world: Simulation, node: SimulatedNode):
     world.traffic = world.rng.choice([*([name] for name in world.hosts), list(world.hosts)])
     yield
 
@@ -203,7 +203,7 @@ _ADDED_BY_PLANS = (part_datacenters, move_traffic, kill_leader, stall_and_flush,
 _BY_NAME = {fault.__name__: fault for fault in (*FAULTS, *_ADDED_BY_PLANS)}
 
 
-async def inject(world: World) -> None:
+async def inject(world: Simulation) -> None:
     """Returns when all faults have ended, except one that the cluster must be able to live with."""
     rng, plan = world.rng, world.plan
     end_s = world.loop.time() + plan.duration_s
@@ -216,7 +216,7 @@ async def inject(world: World) -> None:
         _leave_fault(world)
 
 
-def _leave_fault(world: World) -> None:
+def _leave_fault(world: Simulation) -> None:
     node = world.rng.choice(list(world.nodes.values()))
     world.trace.add(FAULT, f"for good: {world.plan.lasting or 'nothing'}", node.name)
     if world.plan.lasting:
@@ -232,7 +232,7 @@ def _leave_fault(world: World) -> None:
         host.kill()
 
 
-def end_lasting_fault(world: World) -> None:
+def end_lasting_fault(world: Simulation) -> None:
     world.trace.add(FAULT, f"end of {world.plan.lasting}")
     parts = world.nodes | {host.name: host for hosts in world.hosts.values() for host in hosts}
     while world.dead:
@@ -242,7 +242,7 @@ def end_lasting_fault(world: World) -> None:
         span.ended = span.ended if span.ended < inf else world.loop.ms
 
 
-async def _inject_together(world: World, faults: list, end_s: float) -> None:
+async def _inject_together(world: Simulation, faults: list, end_s: float) -> None:
     rng, struck = world.rng, world.loop.create_future()
     span = Call(queue="", began=0)
 
@@ -270,14 +270,14 @@ async def _inject_together(world: World, faults: list, end_s: float) -> None:
     span.ended = world.loop.ms
 
 
-def _pick_host(world: World, node: SimulatedNode):
+def _pick_host(world: Simulation, node: SimulatedNode):
     """Mostly one that has a queue."""
     hosts = world.hosts[node.datacenter]
     used = [host for host in hosts if host.cache.is_used]
     return world.rng.choice(used if used and world.rng.random() < 0.8 else hosts)
 
 
-def _draw_weather(world: World) -> Weather:
+def _draw_weather(world: Simulation) -> Weather:
     rng = world.rng
     fates = rng.sample([fate for fate in Fate if fate is not Fate.FINE], rng.randint(1, 3))
     if rng.random() < 0.4:

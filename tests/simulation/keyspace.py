@@ -123,24 +123,24 @@ class Replica(MemoryStore):
     def decide_claims(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, clock: Clock, write):
         """By the caller's clock. None: one of the ids is left to the node that has claimed it."""
         now_ms = clock.now_ms()
-        keys = [(queue.storage_id, wish.scope, wish.dedup_id) for wish in wanted]
-        for key, wish in zip(keys, wanted, strict=True):
+        keys = [(queue.storage_id, request.scope, request.dedup_id) for request in wanted]
+        for key, request in zip(keys, wanted, strict=True):
             row = self._claim_rows.get(key)
-            if row is None or row.address == wish.address or row.address in self._confirmed:
+            if row is None or row.address == request.address or row.address in self._confirmed:
                 continue
             if row.address not in self.fenced and now_ms - row.claimed_ms < PENDING_MS:
                 return None
             write(Replica.fence, queue, [row.address])
         claims = []
-        for key, wish in zip(keys, wanted, strict=True):
-            row = self._claim_rows.get(key) if wish.dedup_id else None
+        for key, request in zip(keys, wanted, strict=True):
+            row = self._claim_rows.get(key) if request.dedup_id else None
             if row is None or row.expires_ms <= now_ms or row.address in self.fenced:
                 sequence = max(
-                    self._sequences[queue.shard_uid] + 1, max(now_ms, ids.ms_of(wish.address)) << SEQUENCE_MS_SHIFT
+                    self._sequences[queue.shard_uid] + 1, max(now_ms, ids.ms_of(request.address)) << SEQUENCE_MS_SHIFT
                 )
-                row = _ClaimRow(now_ms, wish.address, sequence, now_ms + window_ms)
+                row = _ClaimRow(now_ms, request.address, sequence, now_ms + window_ms)
                 write(Replica.put_claim, queue, key, row)
-            is_new = row.address == wish.address and row.address not in self._confirmed
+            is_new = row.address == request.address and row.address not in self._confirmed
             claims.append(Claim(row.address, row.sequence, is_new))
         return claims
 

@@ -31,7 +31,7 @@ from tests.simulation.loop import Process
 from tests.simulation.store import SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
 
 if TYPE_CHECKING:
-    from tests.simulation.world import World
+    from tests.simulation.world import Simulation
 
 RESTART_S = 1.0
 SCALING = Periods(out_ms=2_000, in_ms=2_000)
@@ -46,7 +46,7 @@ class NoAnswer(CqsError):
 class SimulatedNode:
     """`engine` is None unless it accepts requests."""
 
-    def __init__(self, world: World, name: str, datacenter: str) -> None:
+    def __init__(self, world: Simulation, name: str, datacenter: str) -> None:
         self.name, self.datacenter, self._world = name, datacenter, world
         self.clock = world.make_clock()
         self.process: Process | None = None

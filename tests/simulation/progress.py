@@ -24,7 +24,7 @@ from tests.simulation.trace import FAULT
 if TYPE_CHECKING:
     from tests.simulation.clients import Clients
     from tests.simulation.node import SimulatedNode
-    from tests.simulation.world import World
+    from tests.simulation.world import Simulation
 
 PATIENCE_S = 45
 """For each demand. More than a pop hides its messages, and less than the sweep takes to cover up for a stall."""
@@ -38,7 +38,7 @@ class _Stalled(Exception):
 
 
 @contextmanager
-def pause_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
+def pause_all_caches(world: Simulation, node: SimulatedNode) -> Iterator[None]:
     for host in world.hosts[node.datacenter]:
         host.is_paused = True
     yield
@@ -47,7 +47,7 @@ def pause_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
 
 
 @contextmanager
-def kill_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
+def kill_all_caches(world: Simulation, node: SimulatedNode) -> Iterator[None]:
     for host in world.hosts[node.datacenter]:
         host.kill()
     yield
@@ -56,7 +56,7 @@ def kill_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
 
 
 @contextmanager
-def flush_all_caches(world: World, node: SimulatedNode) -> Iterator[None]:
+def flush_all_caches(world: Simulation, node: SimulatedNode) -> Iterator[None]:
     for host in world.hosts[node.datacenter]:
         host.flush()
     yield
@@ -67,7 +67,7 @@ WITHOUT_NODE = (faults.pause_node, faults.cut_off_from_store)
 OUTAGES = (*WITHOUT_CACHE, flush_all_caches, faults.stall_caches, *WITHOUT_NODE)
 
 
-async def demand(world: World, clients: list[Clients]) -> list[Violation]:
+async def demand(world: Simulation, clients: list[Clients]) -> list[Violation]:
     """No other client may be at work. Returns the first demand that was not met; if none, the queues are empty."""
     try:
         await _Demands(world, clients).make()
@@ -77,7 +77,7 @@ async def demand(world: World, clients: list[Clients]) -> list[Violation]:
 
 
 class _Demands:
-    def __init__(self, world: World, clients: list[Clients]) -> None:
+    def __init__(self, world: Simulation, clients: list[Clients]) -> None:
         self._world = world
         self._nodes = [node for node in world.nodes.values() if node.datacenter in world.traffic]
         self._sent: dict[Clients, list[Send]] = {some: [] for some in clients}

@@ -20,7 +20,7 @@ from tests.simulation.cache import CACHE
 from tests.simulation.clients import ACCOUNT, TIMEOUT_S
 from tests.simulation.plan import Plan
 from tests.simulation.store import STORE
-from tests.simulation.world import World
+from tests.simulation.world import Simulation
 
 NODES = (2, 5, 10, 20, 40, 70)
 NODES_A_SERVER, MESSAGES_A_SECOND = 10, 10
@@ -36,11 +36,11 @@ class Load(NamedTuple):
 
 
 def measure(nodes: int) -> Load:
-    world = World(random.Random(1), Plan(nodes=nodes, servers=-(-nodes // NODES_A_SERVER)))
+    world = Simulation(random.Random(1), Plan(nodes=nodes, servers=-(-nodes // NODES_A_SERVER)))
     return world.run(_measure(world))
 
 
-async def _measure(world: World) -> Load:
+async def _measure(world: Simulation) -> Load:
     await world.start_nodes()
     for node in world.nodes.values():
         create = partial(queues.create, key=QueueName(ACCOUNT, node.name), changes={}, tags={})
@@ -59,7 +59,7 @@ async def _measure(world: World) -> Load:
     return Load(Counter({name: count * share for name, count in world.network.calls.items()}), records)
 
 
-async def _produce(world: World, queue) -> None:
+async def _produce(world: Simulation, queue) -> None:
     while True:
         await asyncio.sleep(world.rng.expovariate(MESSAGES_A_SECOND))
         node = world.rng.choice(world.list_serving(world.traffic))

@@ -155,8 +155,8 @@ class SimulatedStore:
                     await asyncio.sleep(POLL_S)
                     asked_ms = self._clock.now_ms()
                     claims = await self._call("claim", (queue, wanted), decide)
-        for wish, claim in zip(wanted, claims, strict=True):
-            if claim.is_new and wish.dedup_id:
+        for request, claim in zip(wanted, claims, strict=True):
+            if claim.is_new and request.dedup_id:
                 self._claimed[claim.address] = queue, asked_ms
         return claims
 

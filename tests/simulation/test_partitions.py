@@ -18,7 +18,7 @@ from cqs.service.pools import tenants
 from cqs.service.receive import ReceiveRequest, receive
 from tests.simulation.clients import ACCOUNT
 from tests.simulation.plan import Plan
-from tests.simulation.world import World, polling_rarely
+from tests.simulation.world import Simulation, polling_rarely
 
 both_kinds = pytest.mark.parametrize("name", ["orders", "orders.fifo"])
 
@@ -80,7 +80,7 @@ class Side:
 
 class Sides:
     def __init__(self, name):
-        self.world = World(random.Random(1), Plan(datacenters=2, nodes=1))
+        self.world = Simulation(random.Random(1), Plan(datacenters=2, nodes=1))
         self.near, self.far = (Side(node, name) for node in self.world.nodes.values())
 
     def play(self, scenario):

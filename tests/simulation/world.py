@@ -49,7 +49,7 @@ _BUSY_NODES = {"cqs.api.commit_delay.SIBLINGS_MIN": 0}
 _HASTY_DRAIN = {"cqs.service.shards.drain.GRACE_MS": 0, "cqs.service.shards.drain.STEP_S": 0.3}
 
 
-class World:
+class Simulation:
     def __init__(self, rng: random.Random, plan: Plan) -> None:
         self.rng, self.plan = rng, plan
         self.loop = loop = VirtualLoop(rng)
@@ -202,7 +202,7 @@ class World:
 @dataclass(frozen=True)
 class Outcome:
     seed: int
-    world: World
+    world: Simulation
     violations: list[Violation]
 
     def explain(self, steps_max: int = STEPS_SHOWN) -> str:
@@ -230,7 +230,7 @@ polling_rarely = partial(_patching, _RARER_POLLS)
 
 def simulate(seed: int, plan: Plan | None = None) -> Outcome:
     """`plan` takes the place of the one that the seed draws."""
-    world = World(random.Random(seed), plan or draw_plan(seed))
+    world = Simulation(random.Random(seed), plan or draw_plan(seed))
     try:
         with polling_rarely(), _patching(_BUSY_NODES), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
             return Outcome(seed, world, world.run(world.play()))

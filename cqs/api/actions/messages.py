@@ -88,30 +88,30 @@ async def receive_message(
         context.confirm(queue)
         return context.client.is_client_there()
 
-    wish = parse_receive(request, queue, context.caller, context.permit, is_pop)
+    options = parse_receive(request, queue, context.caller, context.permit, is_pop)
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
-    wait_ms, began_ns = receive.get_wait_ms(queue, wish), perf_counter_ns()
+    wait_ms, began_ns = receive.get_wait_ms(queue, options), perf_counter_ns()
     if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
         left_ms = wait_ms - read_held_ms(context.head) - context.request.waited_ms
-        wish = msgspec.structs.replace(wish, wait_ms=max(0, left_ms))
+        options = msgspec.structs.replace(options, wait_ms=max(0, left_ms))
     try:
-        deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
+        deliveries = await receive.receive(context.engine, queue, options, is_still_wanted, context.client.when_gone)
     except StoreBehind as error:
-        raise to_receive_error(error, wish) from error.__cause__
+        raise to_receive_error(error, options) from error.__cause__
     if consumers := context.engine.consumers:
         action, took_ms = "PopMessages" if is_pop else "ReceiveMessage", (perf_counter_ns() - began_ns) // 1_000_000
-        consumers.count(queue, action, wish.count_max, wait_ms, context.request.waited_ms + took_ms, not deliveries)
+        consumers.count(queue, action, options.count_max, wait_ms, context.request.waited_ms + took_ms, not deliveries)
     if deliveries:
         context.deliveries = deliveries
-        context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
+        context.undelivered = partial(receive.release, context.engine, queue, deliveries, options.attempt_id)
     return ReceiveMessageResult(messages=to_messages(request, deliveries) if deliveries else [])
 
 
-def to_receive_error(error: Exception, wish: ReceiveRequest) -> Exception:
+def to_receive_error(error: Exception, options: ReceiveRequest) -> Exception:
     """A receive that the store has no time for is shed. One with an attempt id has had an effect: its messages stay
     hidden for the retry."""
-    return Overloaded() if isinstance(error, StoreBehind) and not wish.attempt_id else error
+    return Overloaded() if isinstance(error, StoreBehind) and not options.attempt_id else error
 
 
 def parse_receive(

@@ -28,7 +28,7 @@ from cqs.cache.interface import (
     Residency,
     Revealed,
     ShardState,
-    Sight,
+    ShardSummary,
     State,
     Taken,
     TakeRequest,
@@ -205,15 +205,17 @@ class MemoryCache:
     async def counts(self, shard: Shard) -> Counts:
         return self._look_at(shard).counts
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         return list(map(self._look_at, shards))
 
-    def _look_at(self, shard: Shard) -> Sight:
+    def _look_at(self, shard: Shard) -> ShardSummary:
         held = self._shards.get(shard)
         if held is None:
-            return Sight(_ABSENT, Counts())
-        sight = Sight(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
-        return sight.with_overflow(held.skips.overflow, self.capacity, held.count_grouped()) if held.skips else sight
+            return ShardSummary(_ABSENT, Counts())
+        summary = ShardSummary(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
+        return (
+            summary.with_overflow(held.skips.overflow, self.capacity, held.count_grouped()) if held.skips else summary
+        )
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
         held = self._shards.pop(shard, None)

@@ -35,7 +35,7 @@ from cqs.cache.interface import (
     Residency,
     Revealed,
     ShardState,
-    Sight,
+    ShardSummary,
     State,
     Taken,
     TakeRequest,
@@ -316,12 +316,12 @@ class RedisCache:
     async def counts(self, shard: Shard) -> Counts:
         return (await look(self.scripts, [shard], None))[0].counts
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         return [
-            sight
+            summary
             for page in _pages(shards, SURVEYED_MAX)
             if page
-            for sight in await look(self.scripts, page, self.server.capacity)
+            for summary in await look(self.scripts, page, self.server.capacity)
         ]
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:

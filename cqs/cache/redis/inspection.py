@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from heapq import nsmallest
 from typing import NamedTuple, cast
 
-from cqs.cache.interface import Counts, Entry, Page, Residency, ShardState, Sight, State
+from cqs.cache.interface import Counts, Entry, Page, Residency, ShardState, ShardSummary, State
 from cqs.cache.redis.codec import RESIDENCY, decode_address, decode_entry, decode_overflow, encode_address
 from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.scripts import load
@@ -25,23 +25,23 @@ from cqs.cache.redis.shard_scripts import ShardScripts
 from cqs.sharding.shard import Shard
 
 _SURVEY = load("survey")
-_ABSENT = Sight(ShardState(Residency.ABSENT, 0), Counts())
+_ABSENT = ShardSummary(ShardState(Residency.ABSENT, 0), Counts())
 
 
-async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | None) -> list[Sight]:
+async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | None) -> list[ShardSummary]:
     """Looks at up to SURVEYED_MAX shards. Raises CacheUnavailable."""
     reply = await scripts.run_on_server(_SURVEY, shards)
-    return [_sight_of(cast("list[bytes | int]", words), capacity) for words in cast("list[object]", reply)]
+    return [_decode_summary(cast("list[bytes | int]", words), capacity) for words in cast("list[object]", reply)]
 
 
-def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
+def _decode_summary(words: list[bytes | int], capacity: int | None) -> ShardSummary:
     if not words:
         return _ABSENT
     residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, head, standing, tenants, zones, *overflow = (
         words
     )
     is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
-    sight = Sight(
+    summary = ShardSummary(
         ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
         Counts(
             ready=cast(int, ready),
@@ -56,7 +56,7 @@ def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
         ),
         stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
     )
-    return sight.with_overflow(decode_overflow(overflow[0]), capacity, int(overflow[1])) if overflow else sight
+    return summary.with_overflow(decode_overflow(overflow[0]), capacity, int(overflow[1])) if overflow else summary
 
 
 PARTS_MAX = 3

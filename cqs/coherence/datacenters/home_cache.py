@@ -31,7 +31,7 @@ from cqs.cache.interface import (
     Residency,
     Revealed,
     ShardState,
-    Sight,
+    ShardSummary,
     State,
     Taken,
     TakeRequest,
@@ -151,7 +151,7 @@ class HomeCache:
     async def counts(self, shard: Shard) -> Counts:
         return await self._cache.counts(shard)
 
-    async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         """As this data centre's cache has them; their homes are not checked."""
         return await self._cache.survey(shards)
 

@@ -150,19 +150,19 @@ class TopUps:
     async def count(self, queue: Queue) -> None:
         """Counts the overflow if that is due. The scan is faster than the consumers behind it, so it finds about what
         there was when it began."""
-        (sight,) = await self.cache.survey([shard_of(queue)])
-        window = sight and sight.window
-        if not (sight and window and self._is_count_due(window.overflow)) or self._counting >= COUNTS_AT_ONCE:
+        (summary,) = await self.cache.survey([shard_of(queue)])
+        window = summary and summary.window
+        if not (summary and window and self._is_count_due(window.overflow)) or self._counting >= COUNTS_AT_ONCE:
             return
         cached, end = window.cached, self.addresses.next()
         missing = -(cached.ready + cached.in_flight + cached.delayed + window.overflow.count)
         self._counting += 1
         try:
-            await self._amend(queue, sight.state.epoch, 0, self.clock.now_ms() + COUNT_MS, tries=1)
+            await self._amend(queue, summary.state.epoch, 0, self.clock.now_ms() + COUNT_MS, tries=1)
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             async for page in self.store.scan(queue, 0, end, has_leases=False):
                 missing += sum(one.sent_ms > oldest_ms or one.address >= window.overflow.start for one in page)
-            await self._amend(queue, sight.state.epoch, missing, None, tries=AMENDS_MAX)
+            await self._amend(queue, summary.state.epoch, missing, None, tries=AMENDS_MAX)
         finally:
             self._counting -= 1
 

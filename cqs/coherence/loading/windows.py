@@ -56,8 +56,8 @@ class Windows:
 
     async def read(self, queue: Queue) -> Window | None:
         """None = the shard is not partial. Raises CacheUnavailable."""
-        (sight,) = await self.cache.survey([shard_of(queue)])
-        return None if sight is None else sight.window
+        (summary,) = await self.cache.survey([shard_of(queue)])
+        return None if summary is None else summary.window
 
     def _get_size(self, queue: Queue, has_groups: bool) -> int:
         return UNLIMITED if queue.pool is not None or (has_groups and not queue.settings.is_fifo) else self.size

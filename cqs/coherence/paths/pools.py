@@ -171,8 +171,8 @@ class Pools:
 
     async def is_partial(self, queue: Queue) -> bool:
         """Whether the pool serves with only some of its messages in the cache. Raises CacheUnavailable."""
-        (sight,) = await self.cache.survey([shard_of(queue)])
-        return sight is not None and sight.state.residency is Residency.READY and sight.window is not None
+        (summary,) = await self.cache.survey([shard_of(queue)])
+        return summary is not None and summary.state.residency is Residency.READY and summary.window is not None
 
     async def wait_until_ready(self, queue: Queue, *, is_acting: bool) -> None:
         """Returns when the cache has the whole pool."""

@@ -79,7 +79,7 @@ class ReadPath:
         """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
         expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
         `is_cache_only`: nothing is taken from the store. `may_give_up`: a take from the store may be given up for the
-        cache. That happens only once, since a cache that looks ready may refuse every take. Raises Lapsed on a node
+        cache. That happens only once, since a cache that looks ready may refuse every take. Raises Deposed on a node
         that may not serve."""
         self.cluster.membership.check_serving()
         if self.deadlines.is_outdated():

@@ -42,7 +42,7 @@ import structlog
 from cachetools import TTLCache
 
 from cqs import ids
-from cqs.cache.interface import QueueCache, Residency, Sight
+from cqs.cache.interface import QueueCache, Residency, ShardSummary
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
@@ -82,10 +82,10 @@ _log = structlog.get_logger("cqs.sweep")
 class _Backlog:
     """A shard whose messages were all found in the cache: its latest snapshot, and the nodes that were alive."""
 
-    snapshot: Sight
+    snapshot: ShardSummary
     incarnations: set[str]
 
-    def is_untouched(self, snapshot: Sight, incarnations: set[str]) -> bool:
+    def is_untouched(self, snapshot: ShardSummary, incarnations: set[str]) -> bool:
         """Whether messages have at most been added since, as far as a snapshot can tell."""
         old, new = self.snapshot.counts, snapshot.counts
         return (
@@ -235,7 +235,7 @@ class Sweep:
                 return
             await self.clock.sleep(PAGE_PAUSE_MS * len(page) / PAGE / 1_000)
 
-    async def _check_ready(self, queue: Queue, snapshot: Sight) -> list[int]:
+    async def _check_ready(self, queue: Queue, snapshot: ShardSummary) -> list[int]:
         """Returns the addresses that are missing from the shard."""
         storage_id, incarnations, counts = queue.storage_id, self._incarnations, snapshot.counts
         backlog = self._backlogs.get(storage_id)
@@ -302,6 +302,6 @@ class Sweep:
         return [address for address, entry in zip(addresses, cached, strict=True) if entry is None]
 
 
-def _find_end(snapshot: Sight) -> int:
+def _find_end(snapshot: ShardSummary) -> int:
     """The address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its window."""
     return ids.END if snapshot.window is None else snapshot.window.overflow.lowest

@@ -173,8 +173,8 @@ async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
     shards = source.list_readable()
     if len(shards) == 1:
         return shards
-    sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
-    sent_ms = [(one.counts.head_ms or 0) if one and one.counts.ready else math.inf for one in sights]
+    summaries = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    sent_ms = [(one.counts.head_ms or 0) if one and one.counts.ready else math.inf for one in summaries]
     return sorted(shards, key=lambda shard: sent_ms[shard.shard])
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import structlog
 from msgspec.structs import replace
 
-from cqs.cache.interface import Sight
+from cqs.cache.interface import ShardSummary
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -48,12 +48,12 @@ async def _adjust(engine: Engine, queue: Queue) -> None:
     if layout is None or layout.writable == layout.extent:
         return
     unwritten = queue.list_shards()[layout.writable :]
-    sights = await engine.coherence.idle.survey(list(map(shard_of, unwritten)))
+    summaries = await engine.coherence.idle.survey(list(map(shard_of, unwritten)))
     is_settled = abs(engine.clock.now_ms() - layout.changed_ms) >= GRACE_MS
     readable = layout.writable
-    for shard, sight in reversed(list(zip(unwritten, sights, strict=True))):
+    for shard, summary in reversed(list(zip(unwritten, summaries, strict=True))):
         is_draining = shard.shard < layout.readable
-        is_cached = _has_messages(sight) and await _is_at_home(engine, shard)
+        is_cached = _has_messages(summary) and await _is_at_home(engine, shard)
         if is_cached or (is_draining and (not is_settled or await _is_stored(engine, shard))):
             readable = shard.shard + 1
             break
@@ -64,8 +64,8 @@ async def _adjust(engine: Engine, queue: Queue) -> None:
             _log.info("readable_shards_changed", queue=queue.name, before=layout.readable, after=readable)
 
 
-def _has_messages(sight: Sight | None) -> bool:
-    return sight is not None and bool(sight.counts.ready or sight.counts.in_flight or sight.counts.delayed)
+def _has_messages(summary: ShardSummary | None) -> bool:
+    return summary is not None and bool(summary.counts.ready or summary.counts.in_flight or summary.counts.delayed)
 
 
 async def _is_at_home(engine: Engine, shard: Queue) -> bool:

@@ -12,7 +12,7 @@ from copy import copy
 from typing import NamedTuple
 
 from cqs import ids
-from cqs.cache.interface import Entry, Page, Residency, Sight, State
+from cqs.cache.interface import Entry, Page, Residency, ShardSummary, State
 from cqs.layout import SHARDS_MAX
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -94,9 +94,9 @@ async def _browse_shard(engine: Engine, shard: Queue, state: State, after: int |
     return await read_stored(engine, shard, state, after if after is not None and after < ids.END else None, limit)
 
 
-async def _look_if_whole(engine: Engine, shard: Queue) -> Sight | None:
-    (sight,) = await engine.coherence.idle.survey([shard_of(shard)])
-    return sight if sight and sight.state.residency is Residency.READY and sight.window is None else None
+async def _look_if_whole(engine: Engine, shard: Queue) -> ShardSummary | None:
+    (summary,) = await engine.coherence.idle.survey([shard_of(shard)])
+    return summary if summary and summary.state.residency is Residency.READY and summary.window is None else None
 
 
 async def read_stored(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:

@@ -133,7 +133,7 @@ async def _count(engine: Engine, queue: Queue) -> list[Counts | None]:
     await counts.fill(engine, [queue])
     retired = [Counts()] * (queue.shard_count - queue.readable_count)
     try:
-        sights = await engine.coherence.idle.survey([shard_of(view) for view in queue.list_readable()])
+        summaries = await engine.coherence.idle.survey([shard_of(view) for view in queue.list_readable()])
     except CacheUnavailable:
-        sights = [None] * queue.readable_count
-    return [*(one.counts if one and one.is_counted else None for one in sights), *retired]
+        summaries = [None] * queue.readable_count
+    return [*(one.counts if one and one.is_counted else None for one in summaries), *retired]

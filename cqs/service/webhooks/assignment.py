@@ -13,7 +13,7 @@ from cqs.cluster.cluster import Cluster
 from cqs.errors import CqsError
 from cqs.features import WEBHOOKS
 from cqs.queue import Queue
-from cqs.service.webhooks.sender import Outlet, Sender
+from cqs.service.webhooks.sender import Sender, SenderContext
 from cqs.sharding.rendezvous import Ring
 from cqs.topic import WEBHOOK_ACCOUNT
 from cqs.util.aio import with_timeout
@@ -21,9 +21,9 @@ from cqs.util.aio import with_timeout
 CHECK_S = 1.0
 
 
-async def run(outlet: Outlet) -> None:
+async def run(context: SenderContext) -> None:
     """Runs for ever, with a sender for each queue that is this node's."""
-    engine, assignment = outlet.engine, Assignment(outlet.engine.cluster)
+    engine, assignment = context.engine, Assignment(context.engine.cluster)
     senders: dict[int, Sender] = {}
     async with asyncio.TaskGroup() as group:
         while True:
@@ -33,7 +33,7 @@ async def run(outlet: Outlet) -> None:
                 senders.pop(uid).stop()
             for uid, queue in own.items():
                 if uid not in senders:
-                    senders[uid] = Sender(outlet, queue)
+                    senders[uid] = Sender(context, queue)
                     group.create_task(senders[uid].run())
                 senders[uid].report()
             with suppress(TimeoutError):

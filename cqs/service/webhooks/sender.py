@@ -65,7 +65,7 @@ Post = Callable[[str, Mapping[str, str], bytes], Awaitable[int]]
 
 
 @dataclass(eq=False)
-class Outlet:
+class SenderContext:
     """What the senders of a node share. `post` ends within `timeout_ms`."""
 
     engine: Engine
@@ -118,8 +118,8 @@ class _Failure(NamedTuple):
 class Sender:
     """Belongs to one event loop."""
 
-    def __init__(self, outlet: Outlet, queue: Queue) -> None:
-        self._outlet, self._engine, self._queue = outlet, outlet.engine, queue
+    def __init__(self, context: SenderContext, queue: Queue) -> None:
+        self._context, self._engine, self._queue = context, context.engine, queue
         self._calls: set[asyncio.Task[None]] = set()
         self._count_max = 1
         self._prompt_answers_s: deque[float] = deque(maxlen=CALLS_MAX)
@@ -207,11 +207,11 @@ class Sender:
 
     def _choose_budget(self) -> tuple[FairSemaphore, int]:
         """The budget of the next calls, and how many may start in it."""
-        outlet, count, since_s = self._outlet, len(self._calls), self._engine.clock.monotonic_s() - PROMPT_S
+        context, count, since_s = self._context, len(self._calls), self._engine.clock.monotonic_s() - PROMPT_S
         earned = sum(answered_s >= since_s for answered_s in self._prompt_answers_s) + (not self._is_slow)
         if self._failure or count >= earned:
-            return outlet.failing if self._failure else outlet.slow, CALLS_MAX - count
-        return outlet.prompt, min(earned, CALLS_MAX) - count
+            return context.failing if self._failure else context.slow, CALLS_MAX - count
+        return context.prompt, min(earned, CALLS_MAX) - count
 
     async def _receive(self, queue: Queue, permit: Permit, count_max: int) -> list[Delivery]:
         """Waits only for one message: the budget may be full by the time that it comes."""
@@ -221,7 +221,7 @@ class Sender:
 
         request = ReceiveRequest(
             count_max=count_max,
-            visibility_ms=self._outlet.timeout_ms + LEASE_MARGIN_MS,
+            visibility_ms=self._context.timeout_ms + LEASE_MARGIN_MS,
             wait_ms=WAIT_S * 1_000 if count_max == 1 else 0,
             receiver_id=WEBHOOK_ACCOUNT,
             account=queue.name,
@@ -302,7 +302,7 @@ class Sender:
     async def _call(self, target: _Target, letter: _Letter) -> _Failure | None:
         topic, subscription = target.compiled.topic, target.subscription
         message, heading = letter.message, letter.heading
-        if not may_call(self._outlet.mode, topic, subscription):
+        if not may_call(self._context.mode, topic, subscription):
             return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
         if self._is_too_old(message):
             return _Failure(
@@ -327,7 +327,7 @@ class Sender:
             "User-Agent": USER_AGENT,
         }
         try:
-            status = await self._outlet.post(url, headers, letter.body)
+            status = await self._context.post(url, headers, letter.body)
         except NoAnswer as error:
             return _Failure(str(error), may_pass=True)
         if 200 <= status < 300:
@@ -342,7 +342,7 @@ class Sender:
         content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
         envelope = Envelope(topic=topic, notification=content, message_id=heading.message_id)
         raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})
-        fan_out = FanOut(engine=engine, compiled=target.compiled, mode=self._outlet.mode, producer="")
+        fan_out = FanOut(engine=engine, compiled=target.compiled, mode=self._context.mode, producer="")
         copy = await fan_out.dead_letter(raw, envelope, reason)
         if copy.queue is None:
             given = heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))

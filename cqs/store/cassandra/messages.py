@@ -73,8 +73,8 @@ class Messages:
             with after_a_write("The messages were stored late, and that could not be noted."):
                 await self._marks.expect_late(storage_id, addresses)
 
-    async def delete(self, storage_id: int, addresses: Sequence[int], *, is_unsaid: bool = False) -> None:
-        """Durable when it returns. `is_unsaid`: as if they had never been stored, even if they arrive later."""
+    async def delete(self, storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> None:
+        """Durable when it returns. `is_rollback`: as if they had never been stored, even if they arrive later."""
         stamp_min = (self._clock.now_ms() - DELETE_AGE_MS_MAX) * 1_000
         writes: dict[int, list[Write]] = {}
         for row, some in by_row(addresses).items():
@@ -82,7 +82,7 @@ class Messages:
             for address in some:
                 values = (max(write_timestamp(address) + 1, stamp_min), storage_id, row, *split_address(address))
                 lane.append(Write(cql.DELETE_MESSAGE, values))
-                if is_unsaid:
+                if is_rollback:
                     lane.append(Write(cql.DELETE_CONFIRMATION, values))
         await self._write(storage_id, writes, {})
 

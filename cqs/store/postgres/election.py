@@ -34,7 +34,7 @@ import structlog
 
 from cqs.clock import Clock, RemoteClock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.election import STANDING_BY, Fitness, describe_differences, list_standbys
+from cqs.store.election import STANDING_BY, StandbyHealth, describe_differences, list_standbys
 from cqs.store.interface import PairServer
 from cqs.store.postgres import schema
 from cqs.store.postgres.connection import CALL_S, Connection, Rows
@@ -84,7 +84,7 @@ class PostgresElection:
         self.term = Term(0)
         self.term.end("It has not been active yet.")
         self.hand_over_requested = asyncio.Event()
-        self.fitness = Fitness()
+        self.health = StandbyHealth()
         self.is_leaving = self.is_idle = self.is_wanted = False
         self.servers: list[PairServer] = []
         self.renewed_s = self._looked_s = self._seen_s = 0.0
@@ -116,7 +116,7 @@ class PostgresElection:
             return "" if self._is_leased else f"This server could not renew its term in time. {self._problem}".rstrip()
         if term is not self.term:
             return "This call was made in a term that has ended."
-        if problem := self._problem or self.fitness.failure or self._failure:
+        if problem := self._problem or self.health.failure or self._failure:
             return f"This server stands by, and can't take over. {problem}"
         active = next((one.name for one in self.servers if one.is_active and not one.is_me), "")
         return f"{STANDING_BY} {f'The active server is {active}' if active else 'No server is active yet'}."
@@ -140,7 +140,7 @@ class PostgresElection:
         try:
             await self._send_heartbeat()
             if self._problem:  # A rehearsal says nothing of this server if it failed along with the database.
-                self.fitness = self.fitness._replace(failure="")
+                self.health = self.health._replace(failure="")
             is_won = self._is_free() and self._is_candidate() and await self._take()
         except (StoreUnavailable, OutcomeUnknown) as error:
             self._note(str(error))
@@ -154,7 +154,7 @@ class PostgresElection:
 
     def _is_candidate(self) -> bool:
         is_yielding = self._clock.monotonic_s() < self._yielding_until_s and list_standbys(self.servers)
-        return not (self.is_leaving or self.fitness.failure or is_yielding)
+        return not (self.is_leaving or self.health.failure or is_yielding)
 
     async def _take(self) -> bool:
         term, owner, lease_ms = Term(_draw(), self._commit_s_max), self._owner, self._choose_lease_ms()
@@ -165,9 +165,9 @@ class PostgresElection:
             await self._call("end_abandoned")
             raise
         if is_taken:
-            self.fitness, self._failure = Fitness(is_proved=True), ""
+            self.health, self._failure = StandbyHealth(is_proved=True), ""
             await self._send_heartbeat()
-            self.term, self._leased_until, self.fitness = term, until, Fitness()
+            self.term, self._leased_until, self.health = term, until, StandbyHealth()
             self.hand_over_requested.clear()
         return bool(is_taken)
 
@@ -255,16 +255,16 @@ class PostgresElection:
         self.servers = [decode_server(text, is_active=id_ == holder, is_me=id_ == self._id) for text, id_, *_ in rows]
 
     def _describe_me(self) -> PairServer:
-        fitness, failure = self.fitness, self.term.failure
+        health, failure = self.health, self.term.failure
         if self.term.reason:
-            failure = fitness.failure or self._failure
-        is_fit = not (failure or self.is_leaving) and (fitness.is_proved or not self.term.reason)
-        trouble = failure or fitness.trouble or self._skew
+            failure = health.failure or self._failure
+        is_fit = not (failure or self.is_leaving) and (health.is_proved or not self.term.reason)
+        trouble = failure or health.trouble or self._skew
         return msgspec.structs.replace(
             self._me,
             trouble=trouble,
             is_fit=is_fit,
-            rehearsed_ms=fitness.began_ms,
+            rehearsed_ms=health.began_ms,
             is_idle=self.is_idle,
             is_wanted=self.is_wanted,
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight, State
+from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, ShardSummary, State
 from cqs.message import Attribute, Message
 from cqs.sharding.shard import Shard
 from tests.contract.cache.bench import RETENTION_MS, CacheBench, of
@@ -114,7 +114,7 @@ class LookRules:
 
         found = await bench.cache.survey(shards)
 
-        alone = [Sight(await bench.cache.state(shard), await bench.cache.counts(shard)) for shard in shards]
+        alone = [ShardSummary(await bench.cache.state(shard), await bench.cache.counts(shard)) for shard in shards]
         assert found == alone
         assert [one and one.state.residency for one in found[-2:]] == [Residency.ABSENT, Residency.READY]
         assert await bench.cache.survey([]) == []
@@ -126,7 +126,7 @@ class LookRules:
 
         (found,) = await bench.cache.survey([shard])
 
-        assert found == Sight(ShardState(Residency.INITIALIZING, epoch), Counts())
+        assert found == ShardSummary(ShardState(Residency.INITIALIZING, epoch), Counts())
 
     async def test_age_is_that_of_the_longest_waiting(self, bench: CacheBench) -> None:
         assert (await bench.counts()).oldest_ms is None

@@ -21,8 +21,8 @@ async def begin_top_up(bench):
 
 
 async def read_overflow(bench):
-    (sight,) = await bench.cache.survey([bench.shard])
-    return sight.window and sight.window.overflow
+    (summary,) = await bench.cache.survey([bench.shard])
+    return summary.window and summary.window.overflow
 
 
 class WindowRules:
@@ -46,8 +46,8 @@ class WindowRules:
         await standard.put(1, 2, 3, group="loud")
         await put(standard, 4, 5, 6)
 
-        (sight,) = await standard.cache.survey([standard.shard])
-        assert (sight.window.grouped, sight.window.overflow) == (3, Overflow(start=6, count=1))
+        (summary,) = await standard.cache.survey([standard.shard])
+        assert (summary.window.grouped, summary.window.overflow) == (3, Overflow(start=6, count=1))
 
     async def test_a_repeated_put_is_not_counted_and_a_remove_is_counted_once(self, bench):
         await put(bench, 1, 2, 3, 4, 5)

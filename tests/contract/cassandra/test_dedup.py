@@ -31,8 +31,8 @@ from tests.needs import needs
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 
 
-async def claim(node: CassandraStore, queue: Queue, wish: Wanted) -> Claim:
-    (claimed,) = await asyncio.wait_for(node.claim(queue, [wish], WINDOW_MS), 60)
+async def claim(node: CassandraStore, queue: Queue, request: Wanted) -> Claim:
+    (claimed,) = await asyncio.wait_for(node.claim(queue, [request], WINDOW_MS), 60)
     return claimed
 
 
@@ -146,8 +146,8 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
         await claim(store, queue, lost)
         clock.advance_ms(PENDING_MS)
 
-        async def given_up(storage_id: int, addresses: Sequence[int], *, is_unsaid: bool = False) -> None:
-            await delete(storage_id, addresses, is_unsaid=is_unsaid)
+        async def given_up(storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> None:
+            await delete(storage_id, addresses, is_rollback=is_rollback)
             await store.release(queue, addresses)
 
         other.messages.delete = given_up  # type: ignore[method-assign]
@@ -219,16 +219,16 @@ class TestLostAnswers(OnCassandra):
         self, store: CassandraStore, make: Maker, lost: LostAnswers
     ) -> None:
         queue = await store.create(make.fifo())
-        wishes = [make.wanted("a"), make.wanted("b")]
+        requests = [make.wanted("a"), make.wanted("b")]
 
         lost.decisions = 1
-        claims = await store.claim(queue, wishes, WINDOW_MS)
+        claims = await store.claim(queue, requests, WINDOW_MS)
 
-        assert [(one.address, one.is_new) for one in claims] == [(wish.address, True) for wish in wishes]
+        assert [(one.address, one.is_new) for one in claims] == [(request.address, True) for request in requests]
         assert claims[0].sequence < claims[1].sequence
 
     async def test_writes_that_were_given_up_early_do_not_end_a_claim(self, store: CassandraStore, make: Maker) -> None:
-        queue, wish, decide = await store.create(make.fifo()), make.wanted("a"), store.session.decide
+        queue, request, decide = await store.create(make.fifo()), make.wanted("a"), store.session.decide
         given_up = [GivenUp()] * UNKNOWN_MAX
 
         async def give_up_first(writes: Sequence[Write]) -> Decision:
@@ -237,9 +237,9 @@ class TestLostAnswers(OnCassandra):
             return await decide(writes)
 
         with patch.object(store.session, "decide", give_up_first):
-            claimed = await claim(store, queue, wish)
+            claimed = await claim(store, queue, request)
 
-        assert (claimed.address, claimed.is_new, given_up) == (wish.address, True, [])
+        assert (claimed.address, claimed.is_new, given_up) == (request.address, True, [])
 
     async def test_a_queue_is_created_saved_and_dropped_though_answers_are_lost(
         self, store: CassandraStore, make: Maker, lost: LostAnswers

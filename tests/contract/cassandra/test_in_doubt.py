@@ -38,7 +38,7 @@ async def in_part(store: CassandraStore, queue: Queue, message: Message) -> None
 async def die_before_the_fence(node: CassandraStore, queue: Queue, make: Maker, doubted: Message) -> None:
     delete = node.messages.delete
 
-    async def cut(_: int, __: Sequence[int], *, is_unsaid: bool = False) -> None:
+    async def cut(_: int, __: Sequence[int], *, is_rollback: bool = False) -> None:
         raise StoreUnavailable("cut off")
 
     node.messages.delete = cut  # type: ignore[assignment,method-assign]
@@ -89,10 +89,10 @@ class TestTakeovers(OnTwoNodes):
     ) -> None:
         delete, certain = other.messages.delete, list[set[int]]()
 
-        async def late(storage_id: int, addresses: Sequence[int], *, is_unsaid: bool = False) -> None:
+        async def late(storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> None:
             await store.messages.append(queue.storage_id, [doubted], confirmed_s=600)
             certain.append(await store.takeovers.certain(queue, [doubted.address]))
-            await delete(storage_id, addresses, is_unsaid=is_unsaid)
+            await delete(storage_id, addresses, is_rollback=is_rollback)
 
         other.messages.delete = late  # type: ignore[method-assign]
         repeat, message = await send(other, queue, make, "d")

@@ -119,13 +119,13 @@ class TestAcceptedAndNotCommitted(OnCassandra):
         assert (found.accounts, found.version) == ((ACCOUNT,), 1)
 
     async def test_a_claim_is_granted_to_its_retry(self, store: CassandraStore, make: Maker) -> None:
-        queue, wish = await store.create(make.fifo()), make.wanted("d")
+        queue, request = await store.create(make.fifo()), make.wanted("d")
 
         with no_commits(store), pytest.raises(StoreUnavailable, match="is not known"):
-            await store.claim(queue, [wish], WINDOW_MS)
+            await store.claim(queue, [request], WINDOW_MS)
 
-        (claim,) = await store.claim(queue, [wish], WINDOW_MS)
-        assert (claim.address, claim.is_new) == (wish.address, True)
+        (claim,) = await store.claim(queue, [request], WINDOW_MS)
+        assert (claim.address, claim.is_new) == (request.address, True)
 
     async def test_a_lease_is_held_by_the_node_whose_first_attempt_took_it(
         self, store: CassandraStore, clock: ManualClock, realm: str

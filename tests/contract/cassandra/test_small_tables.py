@@ -135,11 +135,11 @@ class TestSmallTables(OnTwoNodes):
     async def test_a_released_claim_that_comes_back_after_gc_grace_swallows_no_send(
         self, store, other, queue, make, clock, keyspace
     ):
-        wish, claimed_ms = make.wanted("id"), clock.now_ms()
-        (released,) = await store.claim(queue, [wish], WINDOW_MS)
-        await store.release(queue, [wish.address])
+        request, claimed_ms = make.wanted("id"), clock.now_ms()
+        (released,) = await store.claim(queue, [request], WINDOW_MS)
+        await store.release(queue, [request.address])
         clock.advance_ms((await schema.graces_of(store.session, keyspace))["claims"] * 1_000)
-        back = rows.Take(wish, released.sequence, claimed_ms + WINDOW_MS, None)
+        back = rows.Take(request, released.sequence, claimed_ms + WINDOW_MS, None)
         assert (await store.session.decide([rows.take(queue, back, claimed_ms)])).is_applied
 
         (sent,) = await send(other, queue, make, ["id"])

@@ -8,7 +8,7 @@ import pytest
 from cqs.clock import SystemClock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import SHARED_VERSIONS
-from cqs.store.election import Fitness, count_standbys
+from cqs.store.election import StandbyHealth, count_standbys
 from cqs.store.postgres import connection, election
 from cqs.store.postgres.checks import check_postgres
 from cqs.store.postgres.errors import DiskFull, Fenced
@@ -364,19 +364,21 @@ async def test_only_a_server_that_has_rehearsed_counts_as_a_standby_and_one_that
     active, standby = await home.join(), await home.join()
     assert await active.try_win()
 
-    async def count_after(fitness):
-        standby.fitness = fitness
+    async def count_after(health):
+        standby.health = health
         assert not await standby.try_win()
         await active._send_heartbeat(active.term.token)
         return count_standbys(active.servers)
 
-    assert [await count_after(one) for one in (Fitness(), Fitness(True), Fitness(failure="It is so."))] == [0, 1, 0]
+    assert [
+        await count_after(one) for one in (StandbyHealth(), StandbyHealth(True), StandbyHealth(failure="It is so."))
+    ] == [0, 1, 0]
     assert "It is so." in standby.refusal and "It is so." in active.trouble
     found = await check_postgres(home.locate(), SystemClock())
     assert any("can't take over. It is so." in one.text for one in found if one.level == "error")
     await active.resign()
     assert not await standby.try_win()
-    standby.fitness = Fitness(trouble="It is slow.")
+    standby.health = StandbyHealth(trouble="It is slow.")
     assert await standby.try_win()
 
 
@@ -414,11 +416,11 @@ async def test_an_active_server_that_cannot_work_refuses_and_steps_down_for_a_fi
 
     await break_it()
     await until(lambda: active.term.failed_ms)
-    standby.fitness = Fitness(is_proved=True, began_ms=active.term.failed_ms - 1)
+    standby.health = StandbyHealth(is_proved=True, began_ms=active.term.failed_ms - 1)
     assert not await standby.try_win()
     await until(lambda: count_standbys(active.servers))
     assert not active.term.reason, "an older proof does not count"
-    standby.fitness = Fitness(is_proved=True, began_ms=active.term.failed_ms)
+    standby.health = StandbyHealth(is_proved=True, began_ms=active.term.failed_ms)
     assert not await standby.try_win()
     await until(lambda: "It steps down" in active.term.reason)
     await active.resign()

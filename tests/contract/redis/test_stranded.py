@@ -16,9 +16,9 @@ pytestmark = needs("redis-server")
 
 
 async def stranded(bench: CacheBench) -> int:
-    (sight,) = await bench.cache.survey([bench.shard])
-    assert sight is not None
-    return sight.stranded
+    (summary,) = await bench.cache.survey([bench.shard])
+    assert summary is not None
+    return summary.stranded
 
 
 @pytest.mark.parametrize("group", [None, "a"])

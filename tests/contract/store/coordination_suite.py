@@ -75,9 +75,9 @@ class CoordinationContract:
         assert await there.lead(name, "b", LONG_MS)
 
     async def test_of_many_who_want_to_lead_one_does(self, here: Coordination, there: Coordination, name: str) -> None:
-        wishes = [node.lead(name, f"{who}", LONG_MS) for who, node in enumerate([here, there] * 4)]
+        requests = [node.lead(name, f"{who}", LONG_MS) for who, node in enumerate([here, there] * 4)]
 
-        assert sum(await asyncio.gather(*wishes)) == 1
+        assert sum(await asyncio.gather(*requests)) == 1
 
     async def test_a_home_is_taken_once_and_changes_hands_with_a_new_epoch(
         self, here: Coordination, there: Coordination, abroad: Coordination, number: int

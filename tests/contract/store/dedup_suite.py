@@ -157,8 +157,8 @@ class ClaimContract:
     ) -> None:
         lost = make.wanted("d")
         (first,) = await store.claim(fifo, [lost], WINDOW_MS)
-        wishes = [make.wanted("d"), make.wanted("d")]
-        waiting = {asyncio.ensure_future(store.claim(fifo, [wish], WINDOW_MS)): wish for wish in wishes}
+        requests = [make.wanted("d"), make.wanted("d")]
+        waiting = {asyncio.ensure_future(store.claim(fifo, [request], WINDOW_MS)): request for request in requests}
         assert await parked(next(iter(waiting)))
 
         await store.release(fifo, [lost.address])
@@ -197,20 +197,20 @@ class ClaimContract:
         assert (await send(store, fifo, make, "d"))[0] == msgspec.structs.replace(claim, is_new=False)
 
     async def test_the_same_address_may_claim_again(self, store: Store, fifo: Queue, make: Maker) -> None:
-        wish = make.wanted("d")
+        request = make.wanted("d")
 
-        first = await store.claim(fifo, [wish], WINDOW_MS)
-        again = await asyncio.wait_for(store.claim(fifo, [wish], WINDOW_MS), 60)
+        first = await store.claim(fifo, [request], WINDOW_MS)
+        again = await asyncio.wait_for(store.claim(fifo, [request], WINDOW_MS), 60)
 
         assert first == again
 
     async def test_an_empty_id_only_wants_a_sequence(self, store: Store, fifo: Queue, make: Maker) -> None:
-        wishes = [make.wanted(""), make.wanted("")]
+        requests = [make.wanted(""), make.wanted("")]
 
-        claims = await store.claim(fifo, wishes, WINDOW_MS)
+        claims = await store.claim(fifo, requests, WINDOW_MS)
 
         assert [claim.is_new for claim in claims] == [True, True]
-        assert [claim.address for claim in claims] == [wish.address for wish in wishes]
+        assert [claim.address for claim in claims] == [request.address for request in requests]
         assert claims[0].sequence < claims[1].sequence
 
     async def test_sequences_grow_though_the_clock_steps_back(

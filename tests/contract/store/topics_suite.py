@@ -126,9 +126,9 @@ class TopicContract:
         assert await (await home.crash(store)).keep_signing_key("") == "second"
 
     async def test_a_repeated_publish_waits_for_the_first_and_takes_over_if_that_fails(self, store, topic, make):
-        window, wishes = topic.as_queue(), [make.wanted("confirmed"), make.wanted("released")]
-        confirmed, released = await store.claim(window, wishes, WINDOW_MS)
-        repeats = asyncio.gather(*[publish(store, topic, make, wish.dedup_id) for wish in wishes])
+        window, requests = topic.as_queue(), [make.wanted("confirmed"), make.wanted("released")]
+        confirmed, released = await store.claim(window, requests, WINDOW_MS)
+        repeats = asyncio.gather(*[publish(store, topic, make, request.dedup_id) for request in requests])
         await asyncio.sleep(0)
 
         await store.confirm(window, [confirmed.address])

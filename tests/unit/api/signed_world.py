@@ -25,7 +25,7 @@ DEAD_ARN = f"arn:aws:sqs:us-east-1:{OURS}:dead"
 
 
 @dataclass(frozen=True)
-class SignedWorld:
+class SignedApiHarness:
     """Alice owns `orders`, whose dead-letter queue is `dead`. Bob belongs to another account and owns `bobs`."""
 
     bench: Bench
@@ -52,7 +52,7 @@ class SignedWorld:
         return await self.dispatcher.dispatch(Request(raw.method, raw.target, raw.headers, raw.body, peer))
 
 
-async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = None, **parts: Any) -> SignedWorld:
+async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = None, **parts: Any) -> SignedApiHarness:
     bench = await make_bench(tuning=tuning)
     auth = make_auth_node(clock=bench.clock)
     bench = replace(bench, engine=replace(bench.engine, accounts=auth.accounts))
@@ -61,7 +61,7 @@ async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = 
         await auth.accounts.add_key(name, f"AKIA{name.upper()}", f"secret of {name}")
     access = build_access(mode, auth.credentials, bench.clock, **parts)
     dispatcher = Dispatcher(bench.engine, access, RequestIds(random.Random(1)), origins=Origins(), base_urls=BaseUrls())
-    world = SignedWorld(bench, auth, access, dispatcher, parts.get("region", "us-east-1"))
+    world = SignedApiHarness(bench, auth, access, dispatcher, parts.get("region", "us-east-1"))
     redrive = json.dumps({"deadLetterTargetArn": DEAD_ARN, "maxReceiveCount": 3})
     await world.call("alice", "CreateQueue", QueueName="dead")
     await world.call("alice", "CreateQueue", QueueName="orders", Attributes={"RedrivePolicy": redrive})

@@ -16,11 +16,11 @@ from cqs.cache.long_poll import Waiters
 from cqs.errors import RequestThrottled
 from cqs.identity import Caller
 from cqs.testing.clock import ManualClock
-from tests.unit.api.signed_world import URL, SignedWorld, make_signed_world, said
+from tests.unit.api.signed_world import URL, SignedApiHarness, make_signed_world, said
 from tests.waiting import eventually
 
 
-async def limited(rate: int = 0, polls_max: int = 1_000) -> SignedWorld:
+async def limited(rate: int = 0, polls_max: int = 1_000) -> SignedApiHarness:
     world = await make_signed_world()
     engine = dataclasses.replace(world.bench.engine, waiters=Waiters(polls_max))
     rates = RateLimiter(world.bench.clock, rate) if rate else None

@@ -28,7 +28,7 @@ from cqs.errors import ConfigError
 from cqs.node import drain
 from tests.cluster import Town
 from tests.patching import replace_in
-from tests.protocol.world import World, headers_of, json_request, make_world
+from tests.protocol.world import ApiHarness, headers_of, json_request, make_world
 from tests.unit.client.scripted import ScriptedServer, hang_up
 from tests.waiting import eventually
 
@@ -49,7 +49,7 @@ class Listener(Dispatcher):
         self.is_pipelined = False  # Or it would not see every call.
 
     async def listen(self):
-        world = World(self.bench, self, None, None)
+        world = ApiHarness(self.bench, self, None, None)
         self.url = f"http://127.0.0.1:{(await self.running.enter_async_context(world.listening(stop_s_max=0.1))).port}"
         return self
 

@@ -20,7 +20,7 @@ from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 
 
-class World:
+class ExpiryCase:
     """A node with the clock `here` and one message, just sent, in a queue with a retention of one minute. Its cache has
     another clock."""
 
@@ -43,13 +43,13 @@ class World:
         return [message.body for message in await self.node.stored(self.queue)]
 
 
-async def world() -> World:
+async def world() -> ExpiryCase:
     town, cache_clock = Town(), ManualClock()
     town.cache = FailingCache(cache_clock, random.Random(0), BODY_BUDGET_BYTES)
     node = await town.node("a")
     queue = await node.create("orders", retention_ms=MINUTE_MS)
     await node.send(queue, "one")
-    return World(town, node, queue, cache_clock)
+    return ExpiryCase(town, node, queue, cache_clock)
 
 
 async def test_what_could_not_be_deleted_is_not_told_to_have_expired() -> None:

@@ -79,8 +79,8 @@ async def test_idle_queue_has_no_shard_and_is_served_without_reading_the_store(n
 
     assert await bench.receive(queue) == []
     assert await bench.counts(queue) == Counts()
-    (sight,) = await statistics.survey(bench.engine, [queue])
-    assert sight.state.residency is Residency.READY
+    (summary,) = await statistics.survey(bench.engine, [queue])
+    assert summary.state.residency is Residency.READY
     assert not bench.engine.background.is_busy
     assert not await has_shard(bench, queue)
     assert shard_of(queue) not in bench.engine.coherence.epochs

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from cqs.cache.interface import SURVEYED_MAX, Counts, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, ShardSummary
 from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.node import NodeMetrics
@@ -149,7 +149,7 @@ async def test_a_pass_that_takes_too_long_is_gone_on_with_by_the_next(monkeypatc
         await bench.send(await bench.create(f"q{number}"), "x")
     sampler, survey = Sampler(bench.engine), bench.cache.survey
 
-    async def slow(shards: Sequence[Shard]) -> list[Sight | None]:
+    async def slow(shards: Sequence[Shard]) -> list[ShardSummary | None]:
         bench.clock.advance_ms(round(PASS_S_MAX * 1_000))
         return await survey(shards)
 

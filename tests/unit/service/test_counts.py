@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
-from cqs.cache.interface import Residency, Sight
+from cqs.cache.interface import Residency, ShardSummary
 from cqs.cache.router import Router
 from cqs.coherence.loading.fill import FAILURES_MAX
 from cqs.errors import CacheUnavailable, StoreUnavailable
@@ -44,7 +44,7 @@ async def test_how_full_an_empty_queue_is_costs_one_question() -> None:
     queue = await bench.activate(await bench.create("orders"))
     asked: list[Shard] = []
 
-    async def look(shards: list[Shard]) -> list[Sight | None]:
+    async def look(shards: list[Shard]) -> list[ShardSummary | None]:
         asked.extend(shards)
         return await bench.cache.survey(shards)
 
@@ -90,9 +90,9 @@ async def test_a_lost_queue_keeps_the_depth_it_had() -> None:
     await survey(bench.engine, [queue])
     await bench.cache.drop(shard_of(queue))
 
-    (sight,) = await survey(bench.engine, [queue])
+    (summary,) = await survey(bench.engine, [queue])
 
-    assert sight is not None and sight.state.residency is Residency.ABSENT
+    assert summary is not None and summary.state.residency is Residency.ABSENT
     depth = bench.engine.metrics.depths.get(queue.uid)
     assert depth is not None and depth.counts.ready == 2
     await bench.engine.background.drain()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cqs.cluster.exclusion import LAPSED
+from cqs.cluster.exclusion import LEASE_EXPIRED
 from cqs.util.disclosure import UNAVAILABLE, is_local, redact_refusal
 
 
@@ -29,7 +29,7 @@ def test_both_the_peer_and_the_host_must_be_this_machine(peer, host, expected):
         ("", ""),
         ("draining", "draining"),
         ("This server can't use the database. PostgreSQL at db7: no.", "This server can't use the database."),
-        (f"{LAPSED} Cassandra at db7: no.", LAPSED.partition(" It serves")[0]),
+        (f"{LEASE_EXPIRED} Cassandra at db7: no.", LEASE_EXPIRED.partition(" It serves")[0]),
         ("/data/messages.db is gone.", UNAVAILABLE),
     ],
 )

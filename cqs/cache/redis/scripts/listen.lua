@@ -11,10 +11,10 @@ local function listen(s)
     return
   end
   if s.heard ~= '+' then
-    call('ZADD', EARS, now, s.heard)
+    call('ZADD', LISTENERS, now, s.heard)
     s.heard, s.is_changed = '+', true
   end
-  if call('ZADD', EARS, 'NX', now, NODE) == 1 then
-    expire_with(s, EARS)
+  if call('ZADD', LISTENERS, 'NX', now, NODE) == 1 then
+    expire_with(s, LISTENERS)
   end
 end

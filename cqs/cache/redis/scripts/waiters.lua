@@ -5,18 +5,18 @@
 -- A node stays until its channel has no subscriber or it says that nobody waits there any more (forward_wakeup.lua). So a
 -- server's only node costs nothing: it is registered once, and never notified of its own actions.
 
-local EARS, CHANNEL = BASE .. 'ears', 'cqs:wake:'
+local LISTENERS, CHANNEL = BASE .. 'ears', 'cqs:wake:'
 local NODE = string.match(ARGV[4], '^%S+')
 
 local function unlisten(s, node)
   if s.heard == node then
     s.heard, s.is_changed = '-', true
   elseif s.heard == '+' then
-    call('ZREM', EARS, node)
-    local left = call('ZRANGE', EARS, 0, 1)
+    call('ZREM', LISTENERS, node)
+    local left = call('ZRANGE', LISTENERS, 0, 1)
     if #left < 2 then
       s.heard, s.is_changed = left[1] or '-', true
-      call('UNLINK', EARS)
+      call('UNLINK', LISTENERS)
     end
   end
 end
@@ -29,18 +29,18 @@ local function ring(s, count)
   end
   local news = string.match(STATE, '{(.*)}') .. ':' .. s.kind .. ' ' .. count
   while s.heard ~= '-' do
-    local first = s.heard == '+' and call('ZRANGE', EARS, 0, 1) or { s.heard }
-    local ear = first[first[1] == NODE and 2 or 1]
-    if not ear then
+    local first = s.heard == '+' and call('ZRANGE', LISTENERS, 0, 1) or { s.heard }
+    local listener = first[first[1] == NODE and 2 or 1]
+    if not listener then
       return
     end
-    local heard = redis.pcall('PUBLISH', CHANNEL .. ear, news)
+    local heard = redis.pcall('PUBLISH', CHANNEL .. listener, news)
     if type(heard) == 'number' and heard > 0 then
       if s.heard == '+' then
-        call('ZADD', EARS, 'XX', now, ear)
+        call('ZADD', LISTENERS, 'XX', now, listener)
       end
       return
     end
-    unlisten(s, ear)
+    unlisten(s, listener)
   end
 end

@@ -35,7 +35,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision
 from cqs.store.interface import Claim
 
-WISHES_MAX = 100
+CLAIMS_MAX = 100
 """Maximum number of requests in one conditional batch, unless one call has more."""
 ROUND_S_MAX = 5.0
 """How long a batch is tried. The rest of APPEND_MS_MAX, counted from the claim, is for the appends that must follow."""
@@ -155,7 +155,7 @@ class _Round:
     async def _poll(self) -> None:
         """Refuses the calls whose claims are still left to another node. Only reads: all else is decided after a
         conditional write, which tells the last sequence and completes any unfinished one before it."""
-        keys = {(wish.scope, wish.dedup_id) for call in self._calls if call.has_waited for wish in call.wanted}
+        keys = {(request.scope, request.dedup_id) for call in self._calls if call.has_waited for request in call.wanted}
         if not keys:
             return
         found = await rows.read(self._session, self._queue, list(keys))
@@ -190,15 +190,15 @@ class _Round:
         self._old = {}
         waited_for: set[Id] = set()
         for key, one in found.items():
-            wish = plan.takes[key].wish
+            request = plan.takes[key].request
             if one.expires_ms <= now_ms:
                 self._old[key] = one
-            elif one.address in self._confirmed or one.address == wish.address:
+            elif one.address in self._confirmed or one.address == request.address:
                 self._taken[key] = one
             elif one.address not in notices and _is_young(one, now_ms):
                 waited_for.add(key)
             else:
-                ruling = await self._takeovers.rule(self._queue, one.address, wish.address)
+                ruling = await self._takeovers.rule(self._queue, one.address, request.address)
                 if ruling is Ruling.FENCED:
                     self._old[key] = one
                 elif ruling is Ruling.UNDECIDED:
@@ -222,7 +222,7 @@ def _next_batch(line: list[Call]) -> list[Call]:
     count = taken = 0
     for call in line:
         count += len(call.wanted)
-        if taken and count > WISHES_MAX:
+        if taken and count > CLAIMS_MAX:
             break
         taken += 1
     batch = line[:taken]

@@ -167,7 +167,7 @@ class InDoubtResolver:
         return (await self._session.decide([rows.give_up(queue, _key(address), by)])).is_applied
 
     async def _fence(self, queue: Queue, address: int) -> Ruling:
-        await self._messages.delete(queue.storage_id, [address], is_unsaid=True)
+        await self._messages.delete(queue.storage_id, [address], is_rollback=True)
         return Ruling.FENCED
 
 

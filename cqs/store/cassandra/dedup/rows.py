@@ -41,7 +41,7 @@ class Found(NamedTuple):
 class Take(NamedTuple):
     """A request about to be granted. `old`: the claim it replaces."""
 
-    wish: Wanted
+    request: Wanted
     sequence: int
     expires_ms: int
     old: Found | None
@@ -57,9 +57,9 @@ def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Wr
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
     """Writes the claim into an empty place, or into that of `old`. There it must outlive the row's key, which has the
     TTL of its INSERT, and 0.5.0 made that TTL_MS_MIN longer than the window. A key without cells refuses all claims."""
-    wish = one.wish
-    address = (ids.key_of(wish.address), ids.tail_of(wish.address))
-    key = (queue.shard_uid, queue.generation, wish.scope, wish.dedup_id)
+    request = one.request
+    address = (ids.key_of(request.address), ids.tail_of(request.address))
+    key = (queue.shard_uid, queue.generation, request.scope, request.dedup_id)
     margin_ms = TTL_MARGIN_MS if one.old is None else TTL_MS_MIN
     ttl_s = max(TTL_MS_MIN, one.expires_ms - now_ms + margin_ms) // 1_000
     if one.old is None:
@@ -148,30 +148,30 @@ class Plan:
     def add(self, call: Call) -> None:
         """Skips a call that wants an id that another call of the batch takes, or took in an attempt without an answer.
         That message is not stored yet, and may never be."""
-        own = {wish.address for wish in call.wanted}
-        for wish in call.wanted:
-            key = (wish.scope, wish.dedup_id)
+        own = {request.address for request in call.wanted}
+        for request in call.wanted:
+            key = (request.scope, request.dedup_id)
             known = self._taken.get(key)
             if key in self.takes or (known and known.address not in own and known.address not in self._confirmed):
                 return
-        self.answers[id(call)] = [self._claim(call, wish) for wish in call.wanted]
+        self.answers[id(call)] = [self._claim(call, request) for request in call.wanted]
 
-    def _claim(self, call: Call, wish: Wanted) -> Claim:
-        key = (wish.scope, wish.dedup_id)
-        if not wish.dedup_id:
-            return Claim(wish.address, self._next(wish), True)
+    def _claim(self, call: Call, request: Wanted) -> Claim:
+        key = (request.scope, request.dedup_id)
+        if not request.dedup_id:
+            return Claim(request.address, self._next(request), True)
         known = self._taken.get(key)
         if known is not None:
-            is_new = known.address == wish.address and known.address not in self._confirmed
+            is_new = known.address == request.address and known.address not in self._confirmed
             return Claim(known.address, known.sequence, is_new)
         mine = self.takes.get(key)
         if mine is not None:
-            return Claim(mine.wish.address, mine.sequence, mine.wish.address == wish.address)
-        one = Take(wish, self._next(wish), self._now_ms + call.window_ms, self._old.get(key))
+            return Claim(mine.request.address, mine.sequence, mine.request.address == request.address)
+        one = Take(request, self._next(request), self._now_ms + call.window_ms, self._old.get(key))
         self.takes[key] = one
         self.writes.append(take(self._queue, one, self._now_ms))
-        return Claim(wish.address, one.sequence, True)
+        return Claim(request.address, one.sequence, True)
 
-    def _next(self, wish: Wanted) -> int:
-        self.sequence = max(self.sequence + 1, self.first_sequence, ids.ms_of(wish.address) << SEQUENCE_MS_SHIFT)
+    def _next(self, request: Wanted) -> int:
+        self.sequence = max(self.sequence + 1, self.first_sequence, ids.ms_of(request.address) << SEQUENCE_MS_SHIFT)
         return self.sequence

@@ -112,11 +112,11 @@ class Claims:
     ) -> list[Claim]:
         """Dates claims from before the call, as other nodes count from the time in the row."""
         self._forget_over()
-        for wish, claim in zip(wanted, claims, strict=True):
-            if claim.is_new and wish.dedup_id and wish.address not in self._by_address:
-                key = (wish.scope, wish.dedup_id)
-                pending = _Pending(queue, key, wish.address, asked_ms, window_ms)
-                self._pending[queue.storage_id, key] = self._by_address[wish.address] = pending
+        for request, claim in zip(wanted, claims, strict=True):
+            if claim.is_new and request.dedup_id and request.address not in self._by_address:
+                key = (request.scope, request.dedup_id)
+                pending = _Pending(queue, key, request.address, asked_ms, window_ms)
+                self._pending[queue.storage_id, key] = self._by_address[request.address] = pending
         return claims
 
     def _forget_over(self) -> None:
@@ -129,9 +129,9 @@ class Claims:
         return self._clock.now_ms() - pending.claimed_ms >= pending.window_ms
 
     def _blocker(self, storage_id: int, wanted: Sequence[Wanted]) -> _Pending | None:
-        for wish in wanted:
-            pending = self._pending.get((storage_id, (wish.scope, wish.dedup_id))) if wish.dedup_id else None
-            if pending is not None and pending.address != wish.address:
+        for request in wanted:
+            pending = self._pending.get((storage_id, (request.scope, request.dedup_id))) if request.dedup_id else None
+            if pending is not None and pending.address != request.address:
                 return pending
         return None
 

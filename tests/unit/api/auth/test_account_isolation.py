@@ -11,7 +11,7 @@ from cqs.action_table import SQS
 from cqs.api import operations
 from cqs.api.auth.authenticator import Mode
 from cqs.metrics.declarations import CONNECTIONS
-from tests.unit.api.signed_world import DEAD_ARN, URL, SignedWorld, make_signed_world, members, said
+from tests.unit.api.signed_world import DEAD_ARN, URL, SignedApiHarness, make_signed_world, members, said
 from tests.unit.auth.auth_node import OURS, THEIRS
 
 ENTRY = [{"Id": "a", "MessageBody": "x"}]
@@ -48,7 +48,7 @@ def at_nowhere(value: Any) -> Any:
     return json.loads(json.dumps(value).replace("orders", "nowhere").replace(":dead", ":nowhere"))
 
 
-async def with_handles(world: SignedWorld, call: dict[str, Any]) -> dict[str, Any]:
+async def with_handles(world: SignedApiHarness, call: dict[str, Any]) -> dict[str, Any]:
     """Returns the call with the handles of a message that Alice has received and of a move task that she started."""
     await world.call("alice", "SendMessage", QueueUrl=URL, MessageBody="held")
     held = members(await world.call("alice", "ReceiveMessage", QueueUrl=URL))["Messages"][0]["ReceiptHandle"]
@@ -56,7 +56,7 @@ async def with_handles(world: SignedWorld, call: dict[str, Any]) -> dict[str, An
     return dict(json.loads(json.dumps(call).replace("RECEIPT", held).replace("HANDLE", task)))
 
 
-async def allow(world: SignedWorld, **more: Any) -> None:
+async def allow(world: SignedApiHarness, **more: Any) -> None:
     statement = {"Effect": "Allow", "Principal": {"AWS": THEIRS}, "Action": "sqs:*", "Resource": "*", **more}
     policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
     members(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes={"Policy": policy}))
@@ -246,7 +246,7 @@ async def test_another_account_gets_the_statistics_of_its_queues_but_not_of_the_
     assert "Store" in members(await world.call("probe", "GetNodeStatistics"))
 
 
-async def deny(world: SignedWorld, url: str, action: str) -> None:
+async def deny(world: SignedApiHarness, url: str, action: str) -> None:
     statement = {"Effect": "Deny", "Principal": "*", "Action": f"sqs:{action}", "Resource": "*"}
     policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
     members(await world.call("alice", "SetQueueAttributes", QueueUrl=url, Attributes={"Policy": policy}))

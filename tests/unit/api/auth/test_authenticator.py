@@ -34,19 +34,19 @@ from cqs.identity import Caller, Circumstances, Role
 from cqs.queue import Queue
 from cqs.service import queues
 from tests.unit.api.auth.sigv4_requests import Raw, edited, replaced
-from tests.unit.api.signed_world import URL, SignedWorld, make_signed_world, members, request_of, said
+from tests.unit.api.signed_world import URL, SignedApiHarness, make_signed_world, members, request_of, said
 from tests.unit.auth.auth_node import OURS, THEIRS, make_auth_node
 from tests.waiting import yield_until
 
 PROXIES = [ip_network("10.0.0.0/8"), ip_network("fd00::/8")]
 
 
-def caller_of(world: SignedWorld, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
+def caller_of(world: SignedApiHarness, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
     request = request_of(raw, peer, **headers)
     return world.access.authenticate(request, index_headers(request.headers), "sqs")
 
 
-def caller_over_tls(world: SignedWorld, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
+def caller_over_tls(world: SignedApiHarness, raw: Raw, peer: str = "127.0.0.1", **headers: str) -> Caller:
     request = msgspec.structs.replace(request_of(raw, peer, **headers), is_secure=True)
     return world.access.authenticate(request, index_headers(request.headers), "sqs")
 
@@ -315,7 +315,7 @@ UNAVAILABLE = 503, "ServiceUnavailableException"
 class Looks:
     """A world whose store of identities counts how often it is asked, and may fail or hang."""
 
-    def __init__(self, world: SignedWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, world: SignedApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world = world
         self.store = world.auth.store
         self.asked = 0
@@ -399,17 +399,17 @@ async def test_a_store_that_hangs_is_not_waited_for(looks: Looks, monkeypatch: p
     await looking
 
 
-async def waiting(world: SignedWorld, user: str = "alice") -> asyncio.Task[Reply]:
+async def waiting(world: SignedApiHarness, user: str = "alice") -> asyncio.Task[Reply]:
     call = asyncio.create_task(world.call(user, "ReceiveMessage", QueueUrl=URL, WaitTimeSeconds=20))
     await yield_until(lambda: len(world.bench.engine.waiters) == 1)
     return call
 
 
-def orders(world: SignedWorld) -> Queue:
+def orders(world: SignedApiHarness) -> Queue:
     return next(one for one in world.bench.engine.registry if one.name == "orders")
 
 
-async def ended(world: SignedWorld, call: asyncio.Task[Reply]) -> str:
+async def ended(world: SignedApiHarness, call: asyncio.Task[Reply]) -> str:
     """Sends a message that the call must not take, and returns the call's error."""
     await world.bench.send(orders(world), "secret")
     reply = await call
@@ -486,11 +486,11 @@ BOB = Caller(account=THEIRS, user="bob")
 QUEUE = Queue(account=OURS, name="orders", region="us-east-1", uid=1, created_ms=0, modified_ms=0)
 
 
-async def send(world: SignedWorld, user: str, peer: str = "127.0.0.1") -> tuple[int, str, str]:
+async def send(world: SignedApiHarness, user: str, peer: str = "127.0.0.1") -> tuple[int, str, str]:
     return said(await world.send(world.signed(user, "SendMessage", QueueUrl=URL, MessageBody="x"), peer))
 
 
-async def allow(world: SignedWorld, **more: object) -> None:
+async def allow(world: SignedApiHarness, **more: object) -> None:
     statement = {"Effect": "Allow", "Principal": {"AWS": THEIRS}, "Action": "sqs:*", "Resource": "*", **more}
     attributes = {"Policy": json.dumps({"Version": "2012-10-17", "Statement": [statement]})}
     assert said(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes=attributes)) == FINE

@@ -9,7 +9,7 @@ import pytest
 from cqs.api.auth.authenticator import Mode
 from cqs.cluster import server_changes
 from cqs.identity import Role
-from tests.unit.api.signed_world import URL, SignedWorld, make_signed_world, members, said
+from tests.unit.api.signed_world import URL, SignedApiHarness, make_signed_world, members, said
 from tests.unit.auth.auth_node import OURS, THEIRS
 
 ADDRESS = "unix:///no/such/redis.sock"
@@ -31,7 +31,7 @@ def reached(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
 
 
 @pytest.fixture(params=[Mode.SIGNED, Mode.ENFORCED])
-async def world(request: pytest.FixtureRequest) -> SignedWorld:
+async def world(request: pytest.FixtureRequest) -> SignedApiHarness:
     """With an administrator of each account, and a policy that allows everybody everything."""
     world = await make_signed_world(request.param, default_account=OURS)
     for name, account in (("root", OURS), ("stranger", THEIRS)):
@@ -43,7 +43,7 @@ async def world(request: pytest.FixtureRequest) -> SignedWorld:
 
 
 @pytest.mark.parametrize("action", CALLS)
-async def test_nobody_else_may(world: SignedWorld, reached: list[tuple[str, ...]], action: str) -> None:
+async def test_nobody_else_may(world: SignedApiHarness, reached: list[tuple[str, ...]], action: str) -> None:
     for user in ("probe", "alice", "bob", "stranger"):
         for more in ({}, {"QueueUrl": URL}):
             assert said(await world.call(user, action, **CALLS[action], **more))[1] == "AccessDeniedException", user
@@ -52,6 +52,6 @@ async def test_nobody_else_may(world: SignedWorld, reached: list[tuple[str, ...]
 
 
 @pytest.mark.parametrize("action", CALLS)
-async def test_own_administrator_may(world: SignedWorld, reached: list[tuple[str, ...]], action: str) -> None:
+async def test_own_administrator_may(world: SignedApiHarness, reached: list[tuple[str, ...]], action: str) -> None:
     assert members(await world.call("root", action, **CALLS[action])) == {"Servers": []}
     assert reached[0] == tuple(CALLS[action].values())

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.cache.interface import Sight
+from cqs.cache.interface import ShardSummary
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.recovery.sweep import BACKLOG_MIN, BACKLOG_TRUSTED_S, MISSING_MS, PASS_MS, POLL_MS, QUEUE_PAUSE_MS
 from cqs.errors import CacheUnavailable
@@ -296,7 +296,7 @@ async def test_queues_of_a_cache_server_that_is_away_keep_no_others_from_being_s
     await a.send(away, "one")
     survey = town.cache.survey
 
-    async def survey_some(shards: Sequence[Shard]) -> list[Sight | None]:
+    async def survey_some(shards: Sequence[Shard]) -> list[ShardSummary | None]:
         if shard_of(away) in shards:
             raise CacheUnavailable("by the test")
         return await survey(shards)
@@ -319,8 +319,8 @@ async def test_a_shard_whose_line_misses_messages_is_filled_anew() -> None:
     epoch = (await town.cache.state(shard_of(queue))).epoch
     survey = town.cache.survey
 
-    async def stranded(shards: Sequence[Shard]) -> list[Sight | None]:
-        return [msgspec.structs.replace(sight, stranded=1) for sight in await survey(shards) if sight is not None]
+    async def stranded(shards: Sequence[Shard]) -> list[ShardSummary | None]:
+        return [msgspec.structs.replace(summary, stranded=1) for summary in await survey(shards) if summary is not None]
 
     town.cache.survey = stranded  # type: ignore[method-assign]
     with capture_logs() as logs:

@@ -8,7 +8,7 @@ from cqs.identity import Caller, Mode
 from cqs.service.engine import Tuning
 from cqs.service.topics import subscriptions, topics
 from cqs.service.webhooks import backlog, confirmation
-from cqs.service.webhooks.sender import Outlet, Sender
+from cqs.service.webhooks.sender import Sender, SenderContext
 from cqs.util.allowed_hosts import AllowedHosts
 from tests.engine import ACCOUNT
 from tests.unit.service.topics.publishing import arn_of
@@ -41,7 +41,7 @@ class Calls(list):
 
     def __init__(self, bench, status=200):
         self.bench, self.status = bench, status
-        self.outlet = Outlet(bench.engine, Mode.OPEN, self, 15_000)
+        self.context = SenderContext(bench.engine, Mode.OPEN, self, 15_000)
 
     async def __call__(self, url, headers, body):
         self.append((url, body.decode(), self.bench.clock.now_ms()))
@@ -51,7 +51,7 @@ class Calls(list):
     @asynccontextmanager
     async def sending(self, *queues):
         """Runs a sender for each queue. At the end they die in the middle of whatever they do."""
-        tasks = [asyncio.create_task(Sender(self.outlet, queue).run()) for queue in queues]
+        tasks = [asyncio.create_task(Sender(self.context, queue).run()) for queue in queues]
         try:
             yield
         finally:

@@ -117,7 +117,7 @@ async def test_a_copy_is_set_aside_before_it_expires(bench):
 
 async def test_signed_mode_calls_no_webhook_of_another_account(bench):
     calls = Calls(bench)
-    calls.outlet.mode = Mode.SIGNED
+    calls.context.mode = Mode.SIGNED
     _, _, queue = await prepare(bench, "tea", owner="111122223333")
 
     async with calls.sending(queue):
@@ -132,7 +132,7 @@ class Receivers:
     def __init__(self, bench):
         self._bench, self.open = bench, defaultdict(list)
         self.calls = Calls(bench)
-        self.calls.outlet.post = self._post
+        self.calls.context.post = self._post
 
     async def _post(self, url, headers, body):
         self.open[urlsplit(url).hostname.removesuffix(".test")].append((answer := asyncio.Future(), len(body)))

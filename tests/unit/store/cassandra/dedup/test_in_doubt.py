@@ -33,7 +33,7 @@ class Ring(TornRing):
     async def confirmed(self, _: int, addresses: Sequence[int]) -> set[int]:
         return set()
 
-    async def delete(self, _: int, addresses: Sequence[int], *, is_unsaid: bool) -> None:
+    async def delete(self, _: int, addresses: Sequence[int], *, is_rollback: bool) -> None:
         self.fenced += addresses
 
     async def decide(self, writes: Sequence[Write]) -> Decision:
@@ -45,10 +45,10 @@ class Granting:
     """Stands in for the claimer: every id is free."""
 
     async def claim(self, call: Call) -> list[Claim]:
-        return [Claim(wish.address, 1, True) for wish in call.wanted]
+        return [Claim(request.address, 1, True) for request in call.wanted]
 
 
-class World:
+class DoubtfulClaim:
     """Claims of one process, with the doubtful one of an acknowledged message."""
 
     def __init__(self) -> None:
@@ -72,11 +72,11 @@ class World:
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def world() -> DoubtfulClaim:
+    return DoubtfulClaim()
 
 
-async def test_a_message_acknowledged_in_doubt_is_kept_when_its_node_stops_later(world: World) -> None:
+async def test_a_message_acknowledged_in_doubt_is_kept_when_its_node_stops_later(world: DoubtfulClaim) -> None:
     await world.acknowledge_in_doubt()
     world.clock.advance_ms(WINDOW_MS + CONFIRMED_MARGIN_MS)
 
@@ -86,7 +86,7 @@ async def test_a_message_acknowledged_in_doubt_is_kept_when_its_node_stops_later
 
 
 async def test_a_message_acknowledged_in_doubt_is_kept_when_its_deduplication_id_is_used_again_later(
-    world: World,
+    world: DoubtfulClaim,
 ) -> None:
     old = await world.acknowledge_in_doubt()
     world.clock.advance_ms(WINDOW_MS + CONFIRMED_MARGIN_MS)
@@ -98,7 +98,7 @@ async def test_a_message_acknowledged_in_doubt_is_kept_when_its_deduplication_id
     assert world.ring.fenced == []
 
 
-async def test_a_message_in_doubt_whose_window_is_not_over_is_decided_about(world: World) -> None:
+async def test_a_message_in_doubt_whose_window_is_not_over_is_decided_about(world: DoubtfulClaim) -> None:
     address = await world.acknowledge_in_doubt()
 
     await world.claims.release([address])
@@ -106,11 +106,11 @@ async def test_a_message_in_doubt_whose_window_is_not_over_is_decided_about(worl
     assert world.ring.fenced == [address]
 
 
-async def test_doubts_do_not_add_up(world: World) -> None:
+async def test_doubts_do_not_add_up(world: DoubtfulClaim) -> None:
     for number in range(5):
-        wish = Wanted("", f"{number}", world.make.address())
-        await world.claims.claim(world.queue, [wish], WINDOW_MS)
-        world.claims.doubt([wish.address])
+        request = Wanted("", f"{number}", world.make.address())
+        await world.claims.claim(world.queue, [request], WINDOW_MS)
+        world.claims.doubt([request.address])
     world.clock.advance_ms(WINDOW_MS)
 
     await world.claim()
