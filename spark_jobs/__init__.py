@@ -28,5 +28,7 @@ _IS_SCRIPT = os.path.basename(os.path.dirname(os.path.abspath(sys.argv[0] if sys
 if sys.argv[:1] == _BEFORE_A_COMMAND or _IS_SCRIPT:
     exit_on_crash()
 if sys.argv[:1] == _BEFORE_A_COMMAND and importlib.util.find_spec("pyspark") is None:
-    sys.stderr.write("audit: Spark is not installed: pip install 'cqs-server[spark]'\n")
+    from cqs.util.extras import format_install_command
+
+    sys.stderr.write(f"audit: Spark is not installed: {format_install_command('spark')}\n")
     sys.exit(2)

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from cqs.journal.bucket_errors import summarize
 from cqs.journal.bucket_settings import read_settings
 from cqs.util import files, system
+from cqs.util.extras import format_install_command
 
 if TYPE_CHECKING:
     from obstore.store import S3Store
@@ -138,7 +139,7 @@ class _Bucket(Archive):
         try:
             from obstore.store import S3Store
         except ImportError as error:
-            raise OSError("the S3 client is not installed: pip install 'cqs-server[s3]'") from error
+            raise OSError(f"the S3 client is not installed: {format_install_command('s3')}") from error
         with _raising_os_errors(), _hiding_empty_variables():
             return S3Store(
                 self._bucket,

@@ -38,6 +38,7 @@ from cqs.sharding.server_list import build_configured
 from cqs.store.backend import Backend
 from cqs.store.coordination import Node
 from cqs.store.interface import Store
+from cqs.util.extras import format_install_command
 
 if TYPE_CHECKING:
     from cqs.cache.redis.connector import RedisConnector
@@ -148,7 +149,7 @@ def find_backend(config: Config) -> type[Backend]:
     except ImportError as error:
         if not entry.lack:
             raise
-        raise CannotStart(f"{entry.lack}: pip install 'cqs-server[{entry.setting}]'") from error
+        raise CannotStart(f"{entry.lack}: {format_install_command(entry.setting)}") from error
     return found
 
 

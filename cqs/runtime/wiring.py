@@ -86,6 +86,7 @@ from cqs.sharding.policy import Periods
 from cqs.store.backend import Backend
 from cqs.store.interface import LocalStore, Store
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
+from cqs.util.extras import format_install_command
 
 if TYPE_CHECKING:
     from cqs.runtime.webhook_client import WebhookClient
@@ -216,7 +217,7 @@ def build_tracing(config: Config) -> Tracing | None:
         from cqs.tracing import Tracing
         from cqs.tracing.provider import build_provider
     except ImportError as error:
-        raise CannotStart("OpenTelemetry is not installed: pip install 'cqs-server[otel]'") from error
+        raise CannotStart(f"OpenTelemetry is not installed: {format_install_command('otel')}") from error
     try:
         return Tracing(build_provider())
     except ValueError as error:

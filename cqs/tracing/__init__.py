@@ -1,4 +1,4 @@
-"""OpenTelemetry traces, an optional extra (`pip install 'cqs-server[otel]'`, setting `traces`).
+"""OpenTelemetry traces, which need the extra `otel` and the setting `traces`.
 
     traceparent of the request ──► span of the call ──┬── cache take        a span for each call of a layer
                                         │             └── store append

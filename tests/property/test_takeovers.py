@@ -107,10 +107,10 @@ async def test_nothing_is_both_accepted_and_fenced_off() -> None:
 
 @pytest.mark.extended
 async def test_these_runs_find_takers_without_notices(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def fail_to_write(*_: object) -> bool:
+    async def skip_write(*_: object) -> bool:
         return True
 
-    monkeypatch.setattr(InDoubtResolver, "_write", fail_to_write)
+    monkeypatch.setattr(InDoubtResolver, "_write", skip_write)
 
     assert any(run.is_wrong for run in await played(RUNS))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 
@@ -17,7 +18,7 @@ def test_audit_without_spark_says_what_to_install(module: str) -> None:
     done = subprocess.run(without_packages, capture_output=True, text=True, cwd=ROOT, check=False)
 
     assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr == "audit: Spark is not installed: pip install 'cqs-server[spark]'\n"
+    assert done.stderr == f"audit: Spark is not installed: {shlex.quote(sys.executable)} -m pip install '.[spark]'\n"
 
 
 @pytest.mark.parametrize(

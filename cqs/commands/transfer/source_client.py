@@ -14,6 +14,7 @@ from typing import Any
 from cqs.client import Keys
 from cqs.commands.retrying import RetryingClient
 from cqs.errors import ConfigError
+from cqs.util.extras import format_install_command
 
 _AMAZON = re.compile(r"https://sqs(?:-fips)?\.([a-z0-9-]+)\.(?:[a-z.]*amazonaws\.com|api\.aws)\b")
 _ANY_KEYS = Keys("none", "none")
@@ -58,8 +59,8 @@ def _ask_botocore(profile: str | None, *, is_needed: bool) -> tuple[Callable[[],
         if not (profile or is_needed):
             return None, None
         raise ConfigError(
-            "AWS profiles and roles need botocore: install cqs-server[aws], or set AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY"
+            f"AWS profiles and roles need botocore: run `{format_install_command('aws')}`, or set AWS_ACCESS_KEY_ID "
+            "and AWS_SECRET_ACCESS_KEY"
         ) from error
     with _explaining():
         session = Session(profile=profile)

@@ -338,7 +338,7 @@ def test_a_profile_gives_the_keys_the_token_and_the_region(tmp_path, monkeypatch
     with pytest.raises(ConfigError, match="typo"):
         build_source_client("http://127.0.0.1:1", "typo", None)
     monkeypatch.setitem(sys.modules, "botocore.session", None)
-    with pytest.raises(ConfigError, match=r"install cqs-server\[aws\]"):
+    with pytest.raises(ConfigError, match=r"pip install .*'botocore>="):
         build_source_client("http://127.0.0.1:1", "old", None)
     assert build_source_client("http://127.0.0.1:1", None, None)._settings.keys.key_id == "other"
 

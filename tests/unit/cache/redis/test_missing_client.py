@@ -22,5 +22,5 @@ async def test_doctor_says_what_the_server_says(place: str, monkeypatch: pytest.
     monkeypatch.setattr(cqs.cache.redis, "find_spec", missing)
     loaded = load({"redis": place}, {})
 
-    with pytest.raises(CannotStart, match=r"pip install 'cqs-server\[redis\]'"):
+    with pytest.raises(CannotStart, match=r"pip install .*'hiredis>="):
         await examine(loaded, SystemClock())
