@@ -1,4 +1,4 @@
-"""Compares the CPU that a replay's tasks take for a call with another checkout's, observations included.
+"""Measures the CPU that a replay's tasks take for a call, observations included.
 
 A recording of single sends, receives and deletes is played as fast as possible, by one task, against a server in
 memory. The CPU is that of Spark's Python workers while the middle half of the messages is sent.
@@ -6,7 +6,6 @@ memory. The CPU is that of Spark's Python workers while the middle half of the m
 
 from __future__ import annotations
 
-import argparse
 import os
 import re
 import statistics
@@ -19,6 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.request import urlopen
 
+from benchmarks import table
 from cqs.client import Client
 from deploy.cluster.ports import free_ports
 
@@ -85,17 +85,20 @@ def _measure(checkout: Path, journal: str) -> tuple[float, float]:
 
 
 def main() -> None:
-    """Prints the medians, and their ratios."""
-    parser = argparse.ArgumentParser(prog="python -m benchmarks.replay_cost", description=__doc__.partition("\n")[0])
-    parser.add_argument("--against", type=Path, required=True, metavar="FOLDER", help="the other checkout")
+    """Stores the medians of each checkout."""
+    parser = table.build_parser("replay_cost", __doc__)
+    parser.add_argument("--against", type=Path, metavar="FOLDER", help="a checkout to compare with")
     parser.add_argument("--rounds", type=int, default=1)
     options = parser.parse_args()
+    checkouts = {"own": Path.cwd()} | ({"other": options.against} if options.against else {})
     with tempfile.TemporaryDirectory() as folder:
         _record(folder)
-        runs = [_measure(checkout, f"{folder}/journal") for checkout in [Path.cwd(), options.against] * options.rounds]
-    for name, figures in zip(("µs of CPU a call", "calls a second"), zip(*runs, strict=True), strict=True):
-        here, there = statistics.median(figures[::2]), statistics.median(figures[1::2])
-        print(f"{name}: {here:,.0f} against {there:,.0f}, ratio {here / there:.2f}")
+        rounds = [[_measure(one, f"{folder}/journal") for one in checkouts.values()] for _ in range(options.rounds)]
+    rows: list[table.Row] = []
+    for name, runs in zip(checkouts, zip(*rounds, strict=True), strict=True):
+        cpu_us, rate = (round(statistics.median(figures)) for figures in zip(*runs, strict=True))
+        rows.append({"checkout": name, "CPU µs/call": cpu_us, "calls/s": rate})
+    table.save(parser, rows)
 
 
 if __name__ == "__main__":

@@ -11,9 +11,11 @@ from spark_jobs.common.staging import aggregate, collect_all
 from spark_jobs.report.html import number
 from spark_jobs.workload import CQS_PAPER, PaperRow
 
+_ACTIONS = ("send", "receive", "delete")
 HEAD = (
     *("goal a queue", "sent/s", "empty %", "calls/s a node", "avg ms", "median ms", "p95 ms", "p90 ms", "max ms"),
     *("duplicates", "lost", "generator's lag, p99 ms"),
+    *(f"{action}, median ms" for action in _ACTIONS),
 )
 
 
@@ -36,6 +38,10 @@ def measure_table(seen: DataFrame, queues: Sequence[Mapping[str, Any]], nodes: i
         *("avg(took_ms) AS mean_ms", "percentile_approx(took_ms, 0.5) AS median_ms", "max(took_ms) AS max_ms"),
         *(f"percentile_approx(took_ms, 0.{share}) AS p{share}_ms" for share in (90, 95)),
         "percentile_approx(lag_us / 1000, 0.99) AS lag_ms",
+        *(
+            f"percentile_approx(if(event = '{one}' AND outcome = 'ok', took_ms, NULL), 0.5) AS {one}_ms"
+            for one in _ACTIONS
+        ),
     )
     table = []
     for row in sorted(collect_all(rows=figures)["rows"], key=lambda row: row["goal"]):
@@ -45,5 +51,13 @@ def measure_table(seen: DataFrame, queues: Sequence[Mapping[str, Any]], nodes: i
         theirs = zip(PaperRow._fields, CQS_PAPER[row["goal"]], strict=True)
         cells = [f"{number(row[name] or 0)} ({value:,})" for name, value in theirs]
         duplicates = str(sum(queue["duplicates"] for queue in own))
-        table.append([f"{row['goal']:,}", *cells, duplicates, lost, number(row["lag_ms"])])
+        table.append(
+            [
+                f"{row['goal']:,}",
+                *cells,
+                duplicates,
+                lost,
+                *(number(row[f"{one}_ms"] or 0) for one in ("lag", *_ACTIONS)),
+            ]
+        )
     return table
