@@ -34,7 +34,7 @@ Gauge = Callable[[], float]
 
 
 class Catalogued(NamedTuple):
-    """What a starting server would find in its store."""
+    """Holds what a starting server would find in its store."""
 
     queues: list[Queue]
     identities: Identities
@@ -44,7 +44,8 @@ class Catalogued(NamedTuple):
 
 
 class Peers(NamedTuple):
-    """How nodes that serve one store at the same time find each other. `datacenter` "" = there is only one."""
+    """Holds the means by which nodes that serve one store at the same time find each other. `datacenter` is "" if there
+    is only one."""
 
     coordination: Coordination
     datacenter: str = ""
@@ -53,7 +54,7 @@ class Peers(NamedTuple):
 
 
 class Health(NamedTuple):
-    """Problems, as sentences."""
+    """Describes a store's present problems, in sentences for an operator."""
 
     trouble: str = ""
     is_fatal: bool = False
@@ -63,7 +64,7 @@ class Health(NamedTuple):
 
 
 class Gauges(NamedTuple):
-    """Quick readers for metrics; None = this store has no such value."""
+    """Holds the quick functions that read a store's metrics. One is None if the store has no such value."""
 
     size_bytes: Gauge | None = None
     database_bytes: Gauge | None = None
@@ -76,7 +77,8 @@ class Gauges(NamedTuple):
 
 
 class Backend(ABC):
-    """Construction opens nothing, and raises ConfigError for settings that can't be used."""
+    """Gives the server, the commands and the doctor access to one kind of store. Construction opens nothing, and raises
+    ConfigError for settings that can't be used."""
 
     name: ClassVar[str]
     """In metrics and pages."""
@@ -102,7 +104,7 @@ class Backend(ABC):
         """The clock that takes the place of the machine's on all servers, once the election is open."""
 
     def begin_term(self) -> Backend:
-        """After the election was won: the same backend, with a store that lasts for this term."""
+        """Returns the same backend with a store that lasts for the term that was just won."""
         return self
 
     async def rehearse_term(self) -> Identities:
@@ -116,11 +118,11 @@ class Backend(ABC):
     async def open_identities(self) -> IdentityStore: ...
 
     def find_changes(self) -> ChangeTable | None:
-        """None = each server has a change log of its own."""
+        """Returns the change log that all servers share, or None if each has its own."""
         return None
 
     def find_peers(self) -> Peers | None:
-        """None = this node has the store to itself."""
+        """Returns the means to coordinate with other nodes, or None if this node has the store to itself."""
         return None
 
     def build_scans(self) -> StoreScans:
@@ -130,26 +132,27 @@ class Backend(ABC):
         return StoreReport()
 
     def list_loops(self) -> Sequence[Loop]:
-        """What a server must run to keep `report` and the gauges current."""
+        """Returns what a server must run to keep `report` and the gauges current."""
         return ()
 
     def check_health(self) -> Health:
         return Health()
 
     def poll_failure(self) -> bool:
-        """Whether writes fail, or have failed since the last call. For one caller."""
+        """Returns whether writes fail, or have failed since the last call. For one caller."""
         return self.check_health().is_fatal
 
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
-        """Also adds the observer to the store's group commit, if it has one."""
+        """Returns the store's gauges, and adds the observer to its group commit, if it has one."""
         return Gauges()
 
     # For a server as above, and for a command that has borrowed the identities.
 
     async def require(self, feature: Feature) -> None:
-        """Call it before the feature's first write. Raises UnsupportedOperation, and changes nothing, while a server
-        is alive that lacks it; StoreUnavailable, OutcomeUnknown. Then raises the store's version, if the feature does.
-        May be repeated, but is too slow for each message."""
+        """Makes sure that all servers of the store know a feature. Call it before the feature's first write. Raises
+        UnsupportedOperation, and changes nothing, while a server is alive that lacks it; StoreUnavailable,
+        OutcomeUnknown. Then raises the store's version, if the feature does. May be repeated, but is too slow for each
+        message."""
         await self._refuse_older(feature)
         if feature.raises_version:
             await self._raise_version(feature.format)
@@ -159,26 +162,27 @@ class Backend(ABC):
         feature.refuse(one.name for one in await self._read_servers() if feature.name not in one.features)
 
     async def _read_servers(self) -> Sequence[Node | PairServer]:
-        """The live ones that share the store, in any data centre."""
+        """Returns the live servers that share the store, in any data centre."""
         return ()
 
     @abstractmethod
     async def _raise_version(self, version: int) -> None:
-        """Durable when it returns. A higher one stays."""
+        """Durably raises the store's version, unless it is higher already."""
 
     # For commands and the doctor, which leave the store closed. A server may be using the data.
 
     def is_unused(self) -> bool:
-        """True if it is certain that no server uses the data now."""
+        """Returns whether it is certain that no server uses the data now."""
         return False
 
     def has_data(self) -> bool:
-        """False if it is cheap to tell that no server has ever stored anything."""
+        """Returns whether the store may have data: False only if it is cheap to tell that it has never had any."""
         return True
 
     @asynccontextmanager
     async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
-        """Raises ConfigError, DataInUse, StoreUnavailable."""
+        """Opens the accounts, users and keys for a command, and closes them afterwards. Raises ConfigError, DataInUse,
+        StoreUnavailable."""
         await self.store.open()
         try:
             yield await self.open_identities()
@@ -187,31 +191,36 @@ class Backend(ABC):
 
     @asynccontextmanager
     async def borrow_changes(self) -> AsyncIterator[ChangeTable | None]:
-        """As `find_changes`."""
+        """Opens the shared change log for a command. Yields None if each server has its own."""
         yield None
 
     async def read_key_samples(self) -> dict[str, bytes]:
-        """Of the running servers, by name: anything that their master key has encrypted. Raises StoreUnavailable."""
+        """Returns, by the name of each running server, something that its master key has encrypted. Raises
+        StoreUnavailable."""
         return {}
 
     @abstractmethod
     def open_backups(self) -> Backups:
-        """Raises CqsError, which says what to use, if the store is not backed up this way."""
+        """Returns what backs the store up and restores it. Raises CqsError, which says what to use, if the store is not
+        backed up this way."""
 
     @abstractmethod
     async def read_catalog(self) -> Catalogued:
-        """Changes nothing. Raises StoreUnavailable, also StoreLost."""
+        """Reads the queues, identities and topics that a starting server would find. Changes nothing. Raises
+        StoreUnavailable, also StoreLost."""
 
     def check_files(self) -> Sequence[Finding]:
-        """The doctor's checks of what the store keeps in the data folder."""
+        """Runs the doctor's checks of what the store keeps in the data folder."""
         return ()
 
     async def check_servers(self) -> Sequence[Finding]:
-        """The doctor's checks of the store's own servers."""
+        """Runs the doctor's checks of the store's own servers."""
         return ()
 
 
 class MemoryBackend(Backend):
+    """Provides a store that ends with the process, for `--in-memory`."""
+
     name = title = "memory"
     is_durable = False
     location = ""
@@ -224,7 +233,7 @@ class MemoryBackend(Backend):
         return MemoryIdentities()
 
     async def _raise_version(self, version: int) -> None:
-        """No other version will see this store."""
+        """Does nothing, since no other version will see this store."""
 
     def open_backups(self) -> Backups:
         raise CqsError("A server in memory has no store to back up or restore: use `cqs export` and `cqs import`.")

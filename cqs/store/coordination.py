@@ -29,7 +29,7 @@ _PURGE_EVERY = 1_024
 
 
 class Node(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's report on itself."""
+    """Describes a node, as it reports itself in each heartbeat."""
 
     name: str
     url: str = ""
@@ -70,17 +70,17 @@ def is_older(node: Node, other: Node) -> bool:
 
 
 def in_order(nodes: Iterable[Node]) -> list[Node]:
-    """By name and start."""
+    """Sorts nodes by name, then by the time of their start."""
     return sorted(nodes, key=lambda node: (node.name, node.started_ms))
 
 
 def keep_newest(nodes: Iterable[Node]) -> list[Node]:
-    """One of each name, the one that was started last; in order."""
+    """Returns, for each name, the node that was started last, in the order of the names."""
     return list({node.name: node for node in in_order(nodes)}.values())
 
 
 class Home(msgspec.Struct, frozen=True):
-    """The data centre that serves a queue's shard; each change of home raises `epoch`."""
+    """A home is the data centre that serves a queue's shard; each change of home raises `epoch`."""
 
     queue_uid: int
     shard: int
@@ -91,7 +91,8 @@ class Home(msgspec.Struct, frozen=True):
 
 
 class DirtyMark(msgspec.Struct, frozen=True, kw_only=True):
-    """What a cache did not confirm to one node during one outage: addresses in this range may be wrong in the cache."""
+    """Records a range of addresses that may be wrong in a cache, because the cache did not confirm one node's writes
+    during an outage."""
 
     storage_id: int
     shard: int = 0
@@ -104,27 +105,29 @@ class DirtyMark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Announcement(msgspec.Struct, frozen=True):
-    """Something changed: `kind` says what, `subject` which one."""
+    """Tells all nodes that something changed: `kind` says what, `subject` which one."""
 
     kind: str
     subject: str
 
 
 class Coordination(Protocol):
-    """Belongs to one event loop."""
+    """Lets the nodes of a cluster share heartbeats, leaderships, homes, marks and announcements. Belongs to one event
+    loop."""
 
     async def now_ms(self) -> int:
-        """The store's current time."""
+        """Returns the store's current time."""
 
     async def is_reached(self) -> bool:
-        """Whether any part of the store answers the way a message's partition would have to. Never raises CqsError."""
+        """Returns whether any part of the store answers the way a message's partition would have to. Never raises
+        CqsError."""
 
     async def beat(self, node: Node, ttl_ms: int) -> None:
         """Reports the node as alive; without another heartbeat it counts as gone after `ttl_ms`."""
 
     async def nodes(self, datacenter: str = "") -> list[Node]:
-        """The live nodes of that data centre, by name and start; "" = this one. For another one, as far as replicated.
-        Several of one name are duplicates, or an earlier incarnation whose time to live has not ended
+        """Returns the live nodes of that data centre, by name and start; "" = this one. For another one, as far as
+        replicated. Several of one name are duplicates, or an earlier incarnation whose time to live has not ended
         (`keep_newest`)."""
 
     async def publish_digest(self, digest: str, as_of_ms: int, ttl_ms: int) -> None:
@@ -132,25 +135,27 @@ class Coordination(Protocol):
         the later `as_of_ms` stays."""
 
     async def read_digest(self) -> str | None:
-        """None = there is none, or it has expired."""
+        """Returns the digest of this data centre's heartbeats, or None if there is none or it has expired."""
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:
-        """Takes or renews the lease; whether the holder has it now, for `ttl_ms` counted from before the call."""
+        """Takes or renews a leadership's lease. Returns whether the holder has it now, for `ttl_ms` counted from before
+        the call."""
 
     async def resign(self, name: str, holder: str) -> None:
         """Gives up the lease, if the holder has it."""
 
     async def read_server_list(self) -> ServerList | None:
-        """This data centre's list of cache servers; None = none is stored. Never older than one read before."""
+        """Returns this data centre's list of cache servers; None if none is stored. Never older than one read
+        before."""
 
     async def replace_server_list(self, servers: ServerList) -> bool:
         """Stores the list if it is the next revision; whether it was."""
 
     async def home(self, queue_uid: int, shard: int) -> Home | None:
-        """None = no data centre has served it yet."""
+        """Returns the shard's home, or None if no data centre has served it yet."""
 
     async def home_everywhere(self, queue_uid: int, shard: int) -> Home | None:
-        """As `home`; where deletes must reach every data centre, each of them is asked."""
+        """Returns the shard's home as `home` does, but asks every data centre if deletes must reach them all."""
 
     async def take_home(self, queue_uid: int, shard: int, known: Home | None) -> Home | None:
         """Makes this data centre the home, if the home is still `known`; otherwise None."""
@@ -159,7 +164,7 @@ class Coordination(Protocol):
         """Marks it for the nodes of that data centre, "" = this one. Durable when it returns."""
 
     async def dirty_marks(self) -> list[DirtyMark]:
-        """All marks of this data centre."""
+        """Returns all marks of this data centre."""
 
     async def repaired(self, mark: DirtyMark) -> None:
         """Removes the mark; an identical one set later may not be seen. If its node's clock was far ahead, this holds
@@ -170,18 +175,18 @@ class Coordination(Protocol):
         before the next period has. Idempotent."""
 
     async def activity_marks(self, period: int) -> set[int]:
-        """The storage ids marked for the period, in any data centre as far as replicated."""
+        """Returns the storage ids marked for the period, in any data centre as far as replicated."""
 
     async def announce(self, announcement: Announcement) -> None:
-        """Every node gets it from its next `read_announcements`."""
+        """Publishes a change. Every node gets it from its next `read_announcements`."""
 
     async def read_announcements(self) -> list[Announcement] | None:
-        """The announcements that this node has not read yet, including its own. None = too long ago to tell: check
-        everything."""
+        """Returns the announcements that this node has not read yet, including its own. Returns None if the last read
+        was too long ago to tell; the caller must then check everything."""
 
 
 class MemoryCoordination:
-    """A `Coordination`. Instances that share a `MemoryCluster` act as several nodes."""
+    """Implements `Coordination` in memory. Instances that share a `MemoryCluster` act as several nodes."""
 
     def __init__(self, cluster: MemoryCluster, datacenter: str = "dc1") -> None:
         self._cluster = cluster
@@ -281,7 +286,7 @@ def _key_of(mark: DirtyMark) -> tuple[int, int, str, int]:
 
 
 class MemoryCluster:
-    """The state shared by the nodes of one process."""
+    """Holds the state shared by the nodes of one process."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock

@@ -14,11 +14,11 @@ Place = tuple[int, int]
 
 
 class Damaged(StoreUnavailable):
-    """The database itself has found one of its pages damaged. A call that needs other pages may work."""
+    """Raised when the database itself has found one of its pages damaged. A call that needs other pages may work."""
 
 
 class Damage:
-    """The last REMEMBERED_MAX messages that were stored and could not be read. Any thread may use it."""
+    """Remembers the last REMEMBERED_MAX messages that were stored and could not be read. Any thread may use it."""
 
     def __init__(self) -> None:
         self._places: dict[Place, None] = {}
@@ -41,7 +41,7 @@ class Damage:
                 self._places.pop((storage_id, address), None)
 
     def list_addresses(self) -> dict[int, list[int]]:
-        """By storage id."""
+        """Returns the addresses of the damaged messages, by storage id."""
         found: dict[int, list[int]] = {}
         with self._lock:
             for storage_id, address in self._places:

@@ -34,7 +34,7 @@ EXPIRED_BATCH_MAX = 256
 
 
 class _Pending(Struct):
-    """A claim whose append has not been confirmed."""
+    """Tracks a claim whose append has not been confirmed."""
 
     key: Key
     held: Held
@@ -43,14 +43,14 @@ class _Pending(Struct):
     """Exists while other claims wait for this one."""
 
     def wake(self) -> None:
-        """Call it when the claim is confirmed, released or in doubt."""
+        """Wakes the claims that wait for this one. Call it when the claim is confirmed, released or in doubt."""
         if self.append_ended is not None:
             self.append_ended.set()
             self.append_ended = None
 
 
 class Claims:
-    """All deduplication windows and sequences of the process. Belongs to the event loop's thread."""
+    """Holds all deduplication windows and sequences of the process. Belongs to the event loop's thread."""
 
     def __init__(self, clock: Clock, find_stored: Callable[[int, Sequence[int]], Awaitable[set[int]]]) -> None:
         """`find_stored(storage_id, addresses)` returns the messages that the store has, or had; it is called only for
@@ -70,7 +70,8 @@ class Claims:
         return len(self._confirmed) + len(self._pending)
 
     async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
-        """See `LocalStore.claim_all`. Raises what `find_stored` raises, having claimed nothing."""
+        """Claims deduplication ids and sequence numbers, as `LocalStore.claim_all` describes. Raises what `find_stored`
+        raises, having claimed nothing."""
         while (blocker := self._blocker(parts)) is not None:
             if blocker.is_doubtful:
                 await self._resolve(blocker)
@@ -120,7 +121,7 @@ class Claims:
         return sequence
 
     def pending(self, addresses: Iterable[int]) -> list[tuple[Key, Held]]:
-        """The claims to write in the same commit as these messages, whose append begins now."""
+        """Returns the claims to write in the same commit as these messages, whose append begins now."""
         found = [self._pending_by_address.get(address) for address in addresses]
         for pending in found:
             if pending is not None:
@@ -128,8 +129,8 @@ class Claims:
         return [(pending.key, pending.held) for pending in found if pending is not None]
 
     def confirm(self, addresses: Iterable[int]) -> None:
-        """The messages are durable: callers that wait get them as the answer. Ignores addresses that are not
-        pending."""
+        """Confirms the claims of messages that are now durable: callers that wait get them as the answer. Ignores
+        addresses that are not pending."""
         for address in addresses:
             pending = self._pending_by_address.pop(address, None)
             if pending is not None:
@@ -139,7 +140,8 @@ class Claims:
                 pending.wake()
 
     def doubt(self, addresses: Iterable[int]) -> None:
-        """It is unknown whether the messages are stored: the next caller that wants the id asks the store."""
+        """Marks the claims of messages that may or may not be stored. The next caller that wants such an id asks the
+        store."""
         for address in addresses:
             pending = self._pending_by_address.get(address)
             if pending is not None:
@@ -147,7 +149,7 @@ class Claims:
                 pending.wake()
 
     def release(self, addresses: Iterable[int]) -> None:
-        """Nothing was stored: the ids are free. Ignores addresses that are not pending."""
+        """Frees the deduplication ids of messages that were not stored. Ignores addresses that are not pending."""
         for address in addresses:
             pending = self._pending_by_address.pop(address, None)
             if pending is not None:
@@ -155,7 +157,7 @@ class Claims:
                 pending.wake()
 
     def release_all(self) -> None:
-        """Called when the store closes, so that nobody waits forever."""
+        """Releases all pending claims when the store closes, so that nobody waits forever."""
         self.release(list(self._pending_by_address))
 
     def load(self, key: Key, held: Held) -> None:
@@ -165,11 +167,11 @@ class Claims:
         self._oldest.append((key, held))
 
     def raise_sequence(self, queue_uid: int, sequence: int) -> None:
-        """From now on, only sequences above this one are issued in the queue."""
+        """Makes all later sequence numbers of the queue higher than this one."""
         self._last_sequence[queue_uid] = max(self._last_sequence.get(queue_uid, 0), sequence)
 
     def forget(self, queue_uid: int) -> None:
-        """The queue was deleted: its sequences need not be remembered."""
+        """Forgets the last sequence number of a deleted queue."""
         self._last_sequence.pop(queue_uid, None)
 
     def pop_expired(self) -> Expired:
@@ -191,7 +193,7 @@ class Claims:
         return Expired(addresses, sequences)
 
     def _now_ms(self) -> int:
-        """The clock's time plus what it has been set back by."""
+        """Returns the clock's time plus what it has been set back by."""
         now_ms = self._clock.now_ms() + self._ahead_ms
         self._ahead_ms += max(0, self._latest_ms - now_ms)
         self._latest_ms = max(self._latest_ms, now_ms)

@@ -35,7 +35,7 @@ _decode_plain, _decode_wrapped = msgspec.json.Decoder(Queue).decode, msgspec.jso
 
 
 def choose_format(queue: Queue) -> int:
-    """The highest of the features that have set a field of the queue."""
+    """Returns the format in which to store the queue: the highest of the features that it uses."""
     return max((one.format for one in list_used(queue)), default=1)
 
 
@@ -49,8 +49,8 @@ def decode_queue(text: str) -> Queue:
 
 
 def list_storage_ids(rows: Iterable[Sequence[Any]]) -> set[int]:
-    """Every storage id that is no garbage, from rows of uid, generation and definition. A definition that is not
-    plain may be unreadable, so it counts with all shards that it could have."""
+    """Returns every storage id that is no garbage, from rows of uid, generation and definition. A definition that is
+    not plain may be unreadable, so it counts with all shards that it could have."""
     return {
         derive_uid(uid, shard) << GENERATION_BITS | (generation or 0)
         for uid, generation, text in rows
@@ -60,15 +60,15 @@ def list_storage_ids(rows: Iterable[Sequence[Any]]) -> set[int]:
 
 
 class Definitions(Generic[T]):
-    """Reads the definitions of one kind."""
+    """Decodes the stored JSON records of one type, such as queues or users."""
 
     def __init__(self, kind: type[T], decode: Callable[[str], T] | None = None) -> None:
         self._kind = kind.__name__
         self._decode = decode or msgspec.json.Decoder(kind).decode
-        self._told: dict[Sequence[object], str] = {}
+        self._logged: dict[Sequence[object], str] = {}
 
     def one(self, text: str | None, *key: object) -> T:
-        """`key` identifies the row. Raises Unreadable."""
+        """Decodes one record; `key` names its row in the error. Raises Unreadable."""
         try:
             if text is None:
                 raise msgspec.DecodeError("it is missing")
@@ -87,9 +87,9 @@ class Definitions(Generic[T]):
                 found.append(self.one(text, *key))
             except Unreadable as error:
                 reason = str(error)
-                if self._told.get(tuple(key)) != reason:
+                if self._logged.get(tuple(key)) != reason:
                     import structlog  # SQLite's writer process uses this module, and starts twice as fast without it.
 
-                    self._told[tuple(key)] = reason
+                    self._logged[tuple(key)] = reason
                     structlog.get_logger("cqs.store").error("definition_not_read", reason=reason)
         return found

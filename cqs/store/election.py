@@ -17,7 +17,7 @@ STANDING_BY = "This server stands by."
 
 
 class StandbyHealth(NamedTuple):
-    """What a standby has learned by rehearsing a takeover; texts are sentences."""
+    """Holds what a standby has learned by rehearsing a takeover; texts are sentences."""
 
     is_proved: bool = False
     """It worked, and in time. Only then does the server count as a standby."""
@@ -29,7 +29,8 @@ class StandbyHealth(NamedTuple):
 
 
 class Election(Protocol):
-    """Belongs to one event loop. Only `open` raises for a store that fails; the others put that into `refusal`."""
+    """Decides, for one of the servers that share a store, when it is the active one. Belongs to one event loop. Only
+    `open` raises for a store that fails; the others put that into `refusal`."""
 
     health: StandbyHealth
     """For the standby to set. A term resets it."""
@@ -65,14 +66,14 @@ class Election(Protocol):
     def is_store_reached(self) -> bool: ...
 
     def watch_term(self) -> Callable[[], str]:
-        """A cheap function that returns a refusal whenever the present term is over or its lease has lapsed, so that
-        calls in progress must deliver nothing; else ""."""
+        """Returns a cheap function that returns a refusal whenever the present term is over or its lease has lapsed, so
+        that calls in progress must deliver nothing; else ""."""
 
     async def open(self, me: PairServer) -> None:
         """Prepares the store, announces this server, and reads the others. Raises StoreUnavailable."""
 
     async def try_win(self) -> bool:
-        """One look: begins a term if no other server is active."""
+        """Tries once to begin a term, which works if no other server is active. Returns whether it did."""
 
     async def win(self) -> None:
         """Returns when a term has begun."""
@@ -89,17 +90,17 @@ class Election(Protocol):
 
 
 def describe_differences(servers: Sequence[PairServer]) -> str:
-    """The settings that a takeover would change, as a sentence; "" = none."""
+    """Returns the settings that a takeover would change, as a sentence; "" if there are none."""
     names = [name for one in servers[:1] for name in one.settings]
     found = [name for name in names if len({one.settings[name] for one in servers if name in one.settings}) > 1]
     return f"The servers differ in {' and '.join(found)}, which a takeover would change." if found else ""
 
 
 def list_standbys(servers: Sequence[PairServer]) -> list[str]:
-    """The names of the other servers that could take over."""
+    """Returns the names of the other servers that could take over."""
     return [one.name for one in servers if one.is_fit and not (one.is_active or one.is_me)]
 
 
 def count_standbys(servers: Sequence[PairServer]) -> int:
-    """Those that could take over, this one included."""
+    """Counts the standbys that could take over, this server included."""
     return sum(one.is_fit and not one.is_active for one in servers)

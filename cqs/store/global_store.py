@@ -16,8 +16,8 @@ from cqs.store.interface import Stored
 
 
 class QueueChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A change that was made, or may have been. `before` is None for a creation and `after` for a deletion; otherwise
-    both leave out the tenants whose limits stay the same. Nodes of other versions read it."""
+    """Records a change of a queue that was made, or may have been. `before` is None for a creation and `after` for a
+    deletion; otherwise both leave out the tenants whose limits stay the same. Nodes of other versions read it."""
 
     id: int
     """Random, below 2**60."""
@@ -42,32 +42,34 @@ class QueueChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GlobalStore(Protocol):
-    """Calls raise as those of a `Store`. All but the first two fail while a data centre is unreachable. What a read
-    returns is in every data centre afterwards."""
+    """Reads and writes across all data centres, in order to reconcile them. Calls raise as those of a `Store`. All but
+    the first two fail while a data centre is unreachable. What a read returns is in every data centre afterwards."""
 
     async def add_change(self, change: QueueChange) -> None:
-        """Durable in this data centre when it returns."""
+        """Logs a change of a queue, durably in this data centre."""
 
     async def remove_change(self, change: QueueChange) -> None:
-        """Idempotent."""
+        """Removes a change from the log. Idempotent."""
 
     async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:
-        """Those of one name, or all; in no order."""
+        """Returns the logged changes of one queue name, or of all, in no order."""
 
     async def find(self, key: QueueName) -> Queue | None:
-        """The definition that was written last, in any data centre."""
+        """Returns the definition that was written last, in any data centre."""
 
     async def replace(self, old: Queue | None, new: Queue) -> bool:
-        """False if the name does not stand for `old` any more. Removes no messages."""
+        """Replaces a queue's definition. Returns False if the name does not stand for `old` any more. Removes no
+        messages."""
 
     async def announce(self, news: Announcement) -> None:
-        """As `Coordination.announce`."""
+        """Publishes a change to the nodes of all data centres, as `Coordination.announce` does."""
 
     def scan(self, queue: Queue, start: int, end: int = ids.END) -> AsyncIterator[list[Stored]]:
-        """As the store's, without leases, and whatever their age. `start` is above 0."""
+        """Yields pages of messages as `MessageStore.scan` does, but without leases and whatever their age. `start` is
+        above 0."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """As the store's."""
+        """Reads messages by address from all data centres, as `MessageStore.read` does from one."""
 
     async def list_data_key_ids(self) -> set[str]:
-        """Of the keys that encrypt messages (`cqs.auth.key_ring`)."""
+        """Returns the ids of the keys that encrypt messages (`cqs.auth.key_ring`)."""

@@ -48,7 +48,7 @@ class Executor(Protocol[Wanted, Done]):
     """Runs batches of jobs beside the event loop, one batch at a time."""
 
     async def open(self) -> None:
-        """Raises StoreUnavailable when the executor can't start."""
+        """Starts the executor. Raises StoreUnavailable when it can't start."""
 
     def give(self, jobs: Sequence[Wanted], done: Callable[[Sequence[Done | Exception]], None]) -> None:
         """Starts a batch. `done` is called once, in the loop and after this has returned, with each job's result or an
@@ -56,15 +56,16 @@ class Executor(Protocol[Wanted, Done]):
         `done` is not called, and nothing was written."""
 
     def hurry(self) -> None:
-        """Closing is imminent: from now on it may abandon a batch that takes very long, with an unknown outcome."""
+        """Tells the executor that closing is imminent: from now on it may abandon a batch that takes very long, with an
+        unknown outcome."""
 
     async def close(self) -> None:
-        """Call only when idle. Idempotent, even if it was never opened."""
+        """Stops the executor. Call only when idle. Idempotent, even if it was never opened."""
 
 
 @dataclass(slots=True)
 class CommitStats:
-    """Statistics of a group commit; read by metrics. Times in nanoseconds."""
+    """Counts the commits, jobs and waits of a group commit, for metrics. Times are in nanoseconds."""
 
     commits: int = 0
     jobs: int = 0
@@ -94,11 +95,12 @@ _Entry = tuple[Job, "asyncio.Future[Result] | None", int, int]
 
 
 class GroupCommit(Generic[Job, Result]):
-    """All methods belong to one event loop."""
+    """Collects the jobs of concurrent callers into batches, and has an executor run one batch at a time. All methods
+    belong to one event loop."""
 
     def __init__(
         self,
-        hand: Executor[Job, Result],
+        executor: Executor[Job, Result],
         *,
         jobs_max: int = JOBS_MAX,
         commit_weight_max: int = COMMIT_WEIGHT_MAX,
@@ -108,17 +110,17 @@ class GroupCommit(Generic[Job, Result]):
         self.observers: list[Callable[[int, int, int], None]] = []
         """Called after each commit with its number of jobs, how long the first one waited, and the time from the
         thread or process switch to the results (ns)."""
-        self._hand = hand
+        self._executor = executor
         self._jobs_max = jobs_max
         self._commit_weight_max = commit_weight_max
         self._pending_weight_max = pending_weight_max
         self._queue: deque[_Entry[Job, Result]] = deque()
         self._batch: list[_Entry[Job, Result]] = []
         self._given_ns = 0
-        self._is_called = False
+        self._is_scheduled = False
         self._is_closing = False
         self._pending_weight = 0
-        self._line: deque[tuple[asyncio.Future[None], int]] = deque()
+        self._waiters: deque[tuple[asyncio.Future[None], int]] = deque()
         self._idle = asyncio.Event()
         self._idle.set()
         self._loop: asyncio.AbstractEventLoop
@@ -129,17 +131,17 @@ class GroupCommit(Generic[Job, Result]):
         return (time.perf_counter_ns() - self._given_ns) / 1e9 if self._batch else 0.0
 
     async def open(self) -> None:
-        """Raises StoreUnavailable when the executor can't start."""
+        """Starts the executor. Raises StoreUnavailable when it can't start."""
         self._loop = asyncio.get_running_loop()
-        await self._hand.open()
+        await self._executor.open()
 
     async def submit(self, job: Job, weight: int = 1) -> Result:
-        """The job's result, or its error. Waits when too much is pending. An accepted job is done even if the caller is
-        cancelled. Raises StoreUnavailable when closed."""
+        """Runs the job in a coming batch, and returns its result or raises its error. Waits when too much is pending.
+        An accepted job is done even if the caller is cancelled. Raises StoreUnavailable when closed."""
         if self._is_closing:
             raise StoreUnavailable(CLOSED)
-        if self._line or not self._has_room(weight):
-            await self._turn(weight)
+        if self._waiters or not self._has_room(weight):
+            await self._wait_for_room(weight)
         else:
             self._pending_weight += weight
         future: asyncio.Future[Result] = self._loop.create_future()
@@ -155,27 +157,27 @@ class GroupCommit(Generic[Job, Result]):
     async def close(self) -> None:
         """Completes accepted jobs, then closes the executor. Idempotent."""
         self._is_closing = True
-        self._hand.hurry()
-        while self._line:
-            turn, _ = self._line.popleft()
+        self._executor.hurry()
+        while self._waiters:
+            turn, _ = self._waiters.popleft()
             if not turn.done():
                 turn.set_exception(StoreUnavailable(CLOSED))
         await self._idle.wait()
-        await self._hand.close()
+        await self._executor.close()
 
     def _has_room(self, weight: int) -> bool:
         return not self._pending_weight or self._pending_weight + weight <= self._pending_weight_max
 
     def _accept(self, job: Job, future: asyncio.Future[Result] | None, weight: int) -> None:
         self._queue.append((job, future, weight, time.perf_counter_ns()))
-        if not self._batch and not self._is_called:
-            self._is_called = True
+        if not self._batch and not self._is_scheduled:
+            self._is_scheduled = True
             self._idle.clear()
             self._loop.call_soon(self._begin)
 
-    async def _turn(self, weight: int) -> None:
+    async def _wait_for_room(self, weight: int) -> None:
         turn: asyncio.Future[None] = self._loop.create_future()
-        self._line.append((turn, weight))
+        self._waiters.append((turn, weight))
         try:
             await turn
         except asyncio.CancelledError:
@@ -188,21 +190,21 @@ class GroupCommit(Generic[Job, Result]):
             raise StoreUnavailable(CLOSED)
 
     def _admit(self) -> None:
-        while self._line:
-            turn, weight = self._line[0]
+        while self._waiters:
+            turn, weight = self._waiters[0]
             if not turn.done() and not self._has_room(weight):
                 return
-            self._line.popleft()
+            self._waiters.popleft()
             if not turn.done():
                 self._pending_weight += weight
                 turn.set_result(None)
 
     def _begin(self) -> None:
-        self._is_called = False
+        self._is_scheduled = False
         self._batch = self._collect()
         self._given_ns = time.perf_counter_ns()
         try:
-            self._hand.give([entry[0] for entry in self._batch], self._done)
+            self._executor.give([entry[0] for entry in self._batch], self._done)
         except CqsError as error:
             _log.error("store_hand_failed", reason=str(error))
             self._loop.call_soon(self._done, [error] * len(self._batch))
@@ -217,9 +219,9 @@ class GroupCommit(Generic[Job, Result]):
         waited_ns = self._given_ns - batch[0][3]
         failures = self._resolve(batch, results)
         self.tally.count(len(batch), failures, waited_ns, took_ns)
-        if self._line:
+        if self._waiters:
             self._admit()
-        if self._queue and not self._is_called:
+        if self._queue and not self._is_scheduled:
             self._begin()
         elif not self._queue:
             self._idle.set()
@@ -227,7 +229,7 @@ class GroupCommit(Generic[Job, Result]):
             observe(len(batch), waited_ns, took_ns)
 
     def _resolve(self, batch: list[_Entry[Job, Result]], results: Sequence[Result | Exception]) -> int:
-        """Returns how many failed."""
+        """Gives each caller of the batch its result, and returns how many jobs failed."""
         failures = 0
         for (job, future, weight, _), result in zip(batch, results, strict=True):
             self._pending_weight -= weight

@@ -19,32 +19,33 @@ KEY_USAGE = "key usage"
 
 
 class IdentityStore(Protocol):
-    """Accounts, users and keys, durable. Where an `account` is given, a user of another counts as not existing."""
+    """Stores accounts, users and keys durably. Where an `account` is given, a user of another counts as not
+    existing."""
 
     async def identities_version(self) -> int:
-        """Grows with each change to any record; 0 before the first."""
+        """Returns a number that grows with each change to any record; 0 before the first."""
 
     async def identities(self) -> Identities:
-        """All records at one moment, and the version of that moment."""
+        """Returns all records at one moment, and the version of that moment."""
 
     async def synchronize(self) -> None:
         """Fetches the changes of keys that other data centres have made. Raises StoreUnavailable unless all answer."""
 
     async def save_account(self, account: Account) -> bool:
-        """False when the condition does not hold; nothing is changed then."""
+        """Creates or updates an account. Returns False, and changes nothing, unless `may_replace` holds."""
 
     async def save_user(self, user: User) -> bool:
-        """False when the condition does not hold or the account does not exist."""
+        """Creates or updates a user. Returns False unless `may_replace` holds and the account exists."""
 
     async def save_key(self, key: AccessKey, account: str = "") -> bool:
-        """False when the condition does not hold or the user does not exist."""
+        """Creates or updates an access key. Returns False unless `may_replace` holds and the user exists."""
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         """Writes these, at least one, in one step. False unless `identities_version` is still `version`. That can miss
         another data centre's change, so a store that has several also checks each user's own version."""
 
     async def read_key_usage(self) -> dict[str, int]:
-        """When each key was last used, in ms, by its id."""
+        """Returns when each key was last used, in ms, by its id."""
 
     async def save_key_usage(self, times: dict[str, int | None]) -> None:
         """Writes these, at least one; None deletes. It has no condition, and leaves `identities_version` alone."""
@@ -53,11 +54,11 @@ class IdentityStore(Protocol):
         """Removes the user and all their keys in one step; False when there is no such user."""
 
     async def drop_key(self, key_id: str, account: str = "") -> bool:
-        """False when there is no such key."""
+        """Removes an access key. Returns False if there is no such key."""
 
 
 def locate(record: Record) -> tuple[str, str, str]:
-    """The kind, name and owner of its row."""
+    """Returns the kind, name and owner of the record's row."""
     match record:
         case Account():
             return "account", record.account_id, ""
@@ -73,7 +74,8 @@ def locate(record: Record) -> tuple[str, str, str]:
 
 
 def may_replace(new: Account | User | AccessKey, old: Account | User | AccessKey | None) -> bool:
-    """The condition of every save."""
+    """Returns whether `new` is the next version of `old`, or the first of a new record. This is the condition of every
+    save."""
     if old is None or new.version == 0:
         return old is None and new.version == 0
     if isinstance(new, User) and isinstance(old, User) and new.user_id != old.user_id:
@@ -84,12 +86,12 @@ def may_replace(new: Account | User | AccessKey, old: Account | User | AccessKey
 
 
 def is_user_of(account: str, record: Account | User | AccessKey | None) -> bool:
-    """Whether it is a user of this account; "" = of any."""
+    """Returns whether the record is a user of this account, or of any if `account` is ""."""
     return isinstance(record, User) and account in ("", record.account)
 
 
 class MemoryIdentities:
-    """An `IdentityStore` for `--in-memory` and tests."""
+    """Implements `IdentityStore` in memory, for `--in-memory` and tests."""
 
     def __init__(self, initial: Identities | None = None) -> None:
         initial = initial or Identities(version=0)
@@ -117,7 +119,7 @@ class MemoryIdentities:
         )
 
     async def synchronize(self) -> None:
-        """There is one copy."""
+        """Does nothing, since there is one copy."""
 
     async def save_account(self, account: Account) -> bool:
         if not may_replace(account, self._accounts.get(account.account_id)):

@@ -27,11 +27,12 @@ from cqs.topic import Topic, TopicName
 
 
 class Unreadable(StoreUnavailable):
-    """The record asked for is damaged, or of another version: it stays so until an operator acts."""
+    """Raised when the record asked for is damaged, or of another version: it stays so until an operator acts."""
 
 
 class TargetGone(CqsError):
-    """The queue that messages were moved to was purged or deleted meanwhile. What is in its source stays there."""
+    """Raised when the queue that messages were moved to was purged or deleted meanwhile. What is in its source stays
+    there."""
 
     def __init__(self, queue: str) -> None:
         super().__init__(f"{queue} was purged or deleted while messages were moved to it.")
@@ -44,7 +45,7 @@ def check_target(present: Queue | None, target: Queue) -> None:
 
 
 class Lease(msgspec.Struct, frozen=True, gc=False):
-    """A receive, stored so that its visibility timeout and count survive the loss of the cache."""
+    """A lease is a receive, stored so that its visibility timeout and count survive the loss of the cache."""
 
     address: int
     hidden_until_ms: int
@@ -57,7 +58,7 @@ class Lease(msgspec.Struct, frozen=True, gc=False):
 
 
 class Stored(msgspec.Struct, frozen=True, gc=False):
-    """A message as `scan` returns it: without its body. `lease` is its last one, even if expired."""
+    """Describes a message as `scan` returns it: without its body. `lease` is its last one, even if expired."""
 
     address: int
     sent_ms: int
@@ -72,7 +73,7 @@ class Stored(msgspec.Struct, frozen=True, gc=False):
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """A send's request to be the first with its deduplication id. `scope` is "" or, per group, the group id."""
+    """Holds a send's request to be the first with its deduplication id. `scope` is "" or, per group, the group id."""
 
     scope: str
     dedup_id: str
@@ -80,8 +81,8 @@ class Wanted(msgspec.Struct, frozen=True):
 
 
 class Claim(msgspec.Struct, frozen=True):
-    """The answer of the deduplication window. `is_new`: the request was granted and `sequence` is the message's own;
-    otherwise address and sequence are those of the message sent first."""
+    """Holds the answer of the deduplication window. `is_new`: the request was granted and `sequence` is the message's
+    own; otherwise address and sequence are those of the message sent first."""
 
     address: int
     sequence: int
@@ -89,17 +90,18 @@ class Claim(msgspec.Struct, frozen=True):
 
 
 class Move(msgspec.Struct, frozen=True):
-    """`old_address` leaves its queue, and `message` arrives in the other one."""
+    """Describes the move of one message: `old_address` leaves its queue, and `message` arrives in the other one."""
 
     old_address: int
     message: Message
 
 
 class MessageStore(Protocol):
-    """Durable messages. A delete wins over an append of the same address, whatever their order."""
+    """Stores messages durably, with their leases and deduplication claims. A delete wins over an append of the same
+    address, whatever their order."""
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        """Durable when it returns; confirms the claims of the messages in the same commit."""
+        """Stores the messages, and confirms their claims in the same commit. They are durable when it returns."""
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         """Grants one address and sequence per (scope, deduplication id) for `window_ms` from the first send. Sequences
@@ -116,54 +118,55 @@ class MessageStore(Protocol):
         """Gives up new claims whose append failed. Unknown or confirmed ones are left alone."""
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Durable when it returns; unknown addresses are ignored."""
+        """Deletes the messages, and returns once that is durable. Unknown addresses are ignored."""
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
-        """Writes to the target first, then deletes from the source; both in one commit where the store can. Where the
-        store can tell, a message whose old address is gone already is not moved, so that a delete wins over a move.
-        Returns the messages that are now in the target: only those may be put into its cache. Raises TargetGone if the
-        target has been purged or deleted since it was looked up."""
+        """Moves messages to another queue. Writes to the target first, then deletes from the source; both in one commit
+        where the store can. Where the store can tell, a message whose old address is gone already is not moved, so that
+        a delete wins over a move. Returns the messages that are now in the target: only those may be put into its
+        cache. Raises TargetGone if the target has been purged or deleted since it was looked up."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """The messages that exist, in the requested order; damaged ones (checksum) are left out, logged and
+        """Returns the messages that exist, in the requested order; damaged ones (checksum) are left out, logged and
         recorded in `damage`. Each may have 1 MiB, so callers ask for READ_AT_ONCE at most."""
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
-        """The messages that exist, in the requested order, without contents and leases."""
+        """Returns the messages that exist, in the requested order, without contents and leases."""
 
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
-        """The addresses whose messages exist, found without reading their contents."""
+        """Returns the addresses whose messages exist, found without reading their contents."""
 
     async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        """The oldest messages of one row, 0 ≤ row < rows, from the address `start` on, without contents and leases."""
+        """Returns the oldest messages of one row, 0 ≤ row < rows, from the address `start` on, without contents and
+        leases."""
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Those of the rows that may hold messages, found by one look at all of them; in the worst case all."""
+        """Returns those of the rows that may hold messages, found by one look at all of them; in the worst case all."""
 
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:
-        """The messages with start ≤ address < end, in pages and in address order. It reads only a bounded number ahead,
-        so the caller may stop at any page. Unless `has_leases`, leases may be left out. With a `start` of 0, a store
-        may pass over expired messages, and those that were replicated late."""
+        """Yields the messages with start ≤ address < end, in pages and in address order. It reads only a bounded number
+        ahead, so the caller may stop at any page. Unless `has_leases`, leases may be left out. With a `start` of 0, a
+        store may pass over expired messages, and those that were replicated late."""
 
     def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
-        """For each of the queues that holds messages, in any shard, expired or not: its uid and the lowest address.
-        Each queue comes with an address below which the caller knows of no message. A store that several nodes share
-        also finds those below it that were stored more than LATE_MS_MAX after the time in their address."""
+        """Yields the uid and the lowest address of each of the queues that holds messages, in any shard, expired or
+        not. Each queue comes with an address below which the caller knows of no message. A store that several nodes
+        share also finds those below it that were stored more than LATE_MS_MAX after the time in their address."""
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         """Stores leases; durable when it returns (callers of standard receives do not wait). A later receive number
         replaces an earlier one; a lease of a deleted message does no harm."""
 
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
-        """Like `lease`, for callers that do not wait: durable after LEASE_SOON_MS and one commit. Never raises and
-        never blocks; failures are counted and logged, and at worst cause a duplicate after a crash. Belongs to the
-        event loop's thread."""
+        """Stores leases in the background: they are durable after LEASE_SOON_MS and one commit. Never raises and never
+        blocks; failures are counted and logged, and at worst cause a duplicate after a crash. Belongs to the event
+        loop's thread."""
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
-        """The last lease of each message, even if expired; None = never received, or deleted. Includes all leases for
-        which `lease` has returned; those passed to `lease_soon` may be missing."""
+        """Returns the last lease of each message, even if expired; None if never received, or deleted. Includes all
+        leases for which `lease` has returned; those passed to `lease_soon` may be missing."""
 
     @property
     def damage(self) -> Damage:
@@ -185,6 +188,8 @@ READ_AT_ONCE = 16
 
 
 class MoveStatus(StrEnum):
+    """Names the states of a move task, as SQS reports them."""
+
     RUNNING = "RUNNING"
     COMPLETED = "COMPLETED"
     CANCELLING = "CANCELLING"
@@ -193,7 +198,8 @@ class MoveStatus(StrEnum):
 
 
 class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
-    """A StartMessageMoveTask. `target_arn` "" = each message returns to its own source."""
+    """Holds the request and the progress of a StartMessageMoveTask. If `target_arn` is "", each message returns to its
+    own source."""
 
     handle: str
     source: QueueName
@@ -213,19 +219,20 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Catalog(Protocol):
-    """Queues, move tasks, checkpoints and the cluster's secret. Few and small, so conditional writes are fine here."""
+    """Stores queues, move tasks, checkpoints and the cluster's secret. They are few and small, so conditional writes
+    are fine here."""
 
     async def secret(self) -> bytes:
-        """32 random bytes, generated once for the whole cluster: the key of receipt handles."""
+        """Returns 32 random bytes, generated once for the whole cluster: the key of receipt handles."""
 
     async def queues(self) -> list[Queue]:
-        """All queues, except those whose definitions can't be read."""
+        """Returns all queues, except those whose definitions can't be read."""
 
     async def list_names(self) -> list[QueueName]:
-        """Of all queues, also those whose definitions can't be read."""
+        """Returns the names of all queues, also those whose definitions can't be read."""
 
     async def find(self, key: QueueName) -> Queue | None:
-        """The current state of one queue."""
+        """Returns the current state of one queue."""
 
     async def create(self, queue: Queue) -> Queue:
         """Creates the queue, unless one with that name exists: then returns that one and changes nothing."""
@@ -238,17 +245,17 @@ class Catalog(Protocol):
         """Deletes the queue with this uid and everything in it, and records when; False when it is gone already."""
 
     async def dropped_ms(self, key: QueueName) -> int:
-        """When a queue with this name was last deleted; 0 = never, or more than an hour ago."""
+        """Returns when a queue with this name was last deleted; 0 if never, or more than an hour ago."""
 
     async def move_tasks(self) -> list[MoveTask]:
-        """All tasks, newest first, including finished ones (at most MOVE_TASKS_KEPT per source). Those of a
+        """Returns all tasks, newest first, including finished ones (at most MOVE_TASKS_KEPT per source). Those of a
         deleted queue may stay for a while."""
 
     async def save_move_task(self, task: MoveTask) -> None:
         """Adds or replaces the task with this handle."""
 
     async def read_checkpoint(self, name: str) -> str:
-        """A short text that records the progress of long work, such as an import; "" = there is none."""
+        """Returns a short text that records the progress of long work, such as an import; "" if there is none."""
 
     async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
         """Creates (`old` is ""), changes or deletes (`new` is "") it. False if it is not `old`. The two differ."""
@@ -259,31 +266,32 @@ DROPPED_KEPT_MS = 3_600_000
 
 
 class TopicCatalog(Protocol):
-    """Topics with their subscriptions, durable. Raises UnsupportedOperation where the schema has no table for them."""
+    """Stores topics with their subscriptions durably. Raises UnsupportedOperation where the schema has no table for
+    them."""
 
     async def list_topics(self) -> list[Topic]:
-        """Of all accounts, in no order."""
+        """Returns the topics of all accounts, in no order."""
 
     async def read_topic(self, key: TopicName) -> Topic | None:
-        """With its subscriptions as of one moment."""
+        """Returns the topic with its subscriptions as of one moment, or None if there is no such topic."""
 
     async def read_topic_version(self, key: TopicName) -> int:
-        """One small read. 0 = there is no such topic."""
+        """Returns the topic's version by one small read, or 0 if there is no such topic."""
 
     async def replace_topic(self, old: Topic | None, new: Topic | None) -> bool:
         """Creates (`old` is None), changes or deletes (`new` is None) a topic, all or nothing. False if the store does
         not have `old`'s version. Writes only the subscriptions that differ."""
 
     async def keep_signing_key(self, offered: str) -> str:
-        """The cluster's key for signing notifications: the first that was ever offered. "" only reads it, and is
-        returned if there is none."""
+        """Returns the cluster's key for signing notifications: the first that was ever offered. "" only reads it, and
+        is returned if there is none."""
 
     async def replace_signing_key(self, old: str, new: str) -> bool:
-        """False if it is not `old`. Neither is ""."""
+        """Replaces the key for signing notifications. Returns False if the stored one is not `old`. Neither is ""."""
 
 
 class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup was found to hold. `damaged` counts the messages and queues that can't be read."""
+    """Describes what a backup was found to hold. `damaged` counts the messages and queues that can't be read."""
 
     queues: int
     messages: int
@@ -304,8 +312,8 @@ MessageCheck = Callable[[Identities], Callable[[int, Message], bool]]
 
 
 class Backups(Protocol):
-    """Copies of a whole store, each in one file. Calls block, and raise CqsError or OSError. `check` is called before
-    anything is replaced, and raises to prevent that."""
+    """Writes and restores copies of a whole store, each in one file. Calls block, and raise CqsError or OSError.
+    `check` is called before anything is replaced, and raises to prevent that."""
 
     def write(self, file: Path, check: Callable[[BackupContents], None], messages: MessageCheck) -> BackupContents:
         """Replaces the file, atomically, by a verified copy of one moment. A server may be using the store."""
@@ -324,11 +332,11 @@ class Backups(Protocol):
         stored in place of the backup's."""
 
     def read_last_ms(self) -> int:
-        """When the last complete backup began; 0 = there is none. Quick, and never raises."""
+        """Returns when the last complete backup began; 0 if there is none. Quick, and never raises."""
 
 
 class ClockState(NamedTuple):
-    """A standalone node's time, how far that may be ahead, and the time right after its last jump ahead."""
+    """Holds a standalone node's time, how far that may be ahead, and the time right after its last jump ahead."""
 
     now_ms: int
     ahead_ms: int = 0
@@ -336,7 +344,7 @@ class ClockState(NamedTuple):
 
 
 class Store(MessageStore, Catalog, TopicCatalog, Protocol):
-    """A backend as server.py opens and closes it."""
+    """Combines messages, the catalogue and topics into the one store that a server opens and closes."""
 
     async def open(self) -> None:
         """Prepares to serve. Raises StoreUnavailable with the reason and the remedy."""
@@ -345,35 +353,38 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
         """Completes accepted work. Idempotent."""
 
     async def read_clock(self) -> ClockState:
-        """What a node that had the store to itself last saved, as far as it is known; `now_ms` 0 = nothing is."""
+        """Returns the clock's state as a node that had the store to itself last saved it. `now_ms` is 0 if nothing is
+        known."""
 
     async def save_clock(self, state: ClockState) -> None:
-        """For the next run's `read_clock`."""
+        """Stores the clock's state for the next run's `read_clock`."""
 
     async def list_nonempty(self) -> Collection[int] | None:
-        """For the start of a node that has the store to itself: the storage ids that may have messages. None = the
-        store can't tell cheaply."""
+        """Returns the storage ids that may have messages, or None if the store can't tell cheaply. It serves the start
+        of a node that has the store to itself."""
 
     async def highest_address(self) -> int:
-        """No stored message has a higher address, and new ones must have: a lower bound for new addresses. 0 when there
-        is none."""
+        """Returns an address that no stored message exceeds, and that new ones must exceed; 0 if there is none."""
 
 
 class LocalStore(Store, Protocol):
-    """A store of one node, where one commit can hold the writes of many queues. They succeed or fail together."""
+    """A local store serves one node, so one commit can hold the writes of many queues. They succeed or fail
+    together."""
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        """As `append`, for standard queues or for FIFO queues."""
+        """Stores messages of several queues in one commit, as `append` does. The queues are all standard or all
+        FIFO."""
 
     async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
-        """As `claim`. It holds no id while it waits for another, so parts may repeat a queue and its ids."""
+        """Claims deduplication ids in several queues, as `claim` does in one. It holds no id while it waits for
+        another, so parts may repeat a queue and its ids."""
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-        """As `delete`."""
+        """Deletes messages of several queues in one commit, as `delete` does."""
 
 
 class StoreHost(msgspec.Struct, frozen=True, kw_only=True):
-    """A host of a Cassandra cluster, as this node's driver knows it."""
+    """Describes a host of a Cassandra cluster, as this node's driver knows it."""
 
     address: str
     datacenter: str = ""
@@ -388,14 +399,14 @@ class StoreHost(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoreFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file of an embedded store."""
+    """Describes a file of an embedded store."""
 
     path: str
     size_bytes: int
 
 
 class PairServer(msgspec.Struct, frozen=True, kw_only=True):
-    """A server that takes part in an election (`cqs.store.election`)."""
+    """Describes a server that takes part in an election (`cqs.store.election`)."""
 
     name: str
     url: str = ""
@@ -424,17 +435,18 @@ class PairServer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ChangeTable(Protocol):
-    """The change log of all servers, as lines of JSON."""
+    """Stores the change log of all servers, as lines of JSON."""
 
     async def add(self, lines: Sequence[tuple[int, str]]) -> None:
-        """Each line comes with its time (ms). Leaves out those that it has; the oldest make room."""
+        """Adds lines to the log, each with its time (ms). Leaves out those that it has; the oldest make room."""
 
     def scan(self) -> AsyncIterator[list[str]]:
-        """In pages, the newest first."""
+        """Yields the lines in pages, the newest first."""
 
 
 class StoreReport(msgspec.Struct, frozen=True, kw_only=True):
-    """All empty = the data is in this process's memory."""
+    """Describes where a store's data is: its hosts, files or servers. If all are empty, it is in this process's
+    memory."""
 
     hosts: tuple[StoreHost, ...] = ()
     files: tuple[StoreFile, ...] = ()
@@ -455,7 +467,7 @@ Key = tuple[int, str, str]
 
 
 class Held(msgspec.Struct, frozen=True, gc=False):
-    """A window: the message of the first send, and when repeats are no longer treated as duplicates."""
+    """Describes a deduplication window: the message of the first send, and when repeats stop counting as duplicates."""
 
     address: int
     sequence: int
@@ -463,8 +475,8 @@ class Held(msgspec.Struct, frozen=True, gc=False):
 
 
 class Expired(NamedTuple):
-    """Expired windows, by their first message, and the last sequence of each of their queues that still exists, which
-    must be remembered."""
+    """Lists expired windows, by their first message, and the last sequence of each of their queues that still exists,
+    which must be remembered."""
 
     addresses: list[int]
     sequences: dict[int, int]

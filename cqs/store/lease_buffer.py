@@ -12,7 +12,8 @@ PENDING_MAX = 4_096
 
 
 class LeaseBuffer:
-    """Belongs to the event loop. `write` gets the leases when they are due."""
+    """Holds the newest lease of each message for a moment, so that a quick delete saves its write. Belongs to the event
+    loop. `write` gets the leases when they are due."""
 
     def __init__(self, write: Callable[[list[Lease]], None]) -> None:
         self._write = write
@@ -20,6 +21,7 @@ class LeaseBuffer:
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, leases: Sequence[Lease]) -> None:
+        """Buffers the leases until LEASE_SOON_MS have passed at most, or the buffer is full."""
         pending = self._pending
         for lease in leases:
             known = pending.get(lease.address)
@@ -33,20 +35,21 @@ class LeaseBuffer:
             self._timer = loop.call_later(LEASE_SOON_MS / 1000, loop.call_soon, self.flush)
 
     def discard(self, addresses: Sequence[int]) -> None:
-        """These messages are being deleted."""
+        """Drops the buffered leases of messages that are being deleted."""
         if self._pending:
             for address in addresses:
                 self._pending.pop(address, None)
 
     def overtake(self, leases: Sequence[Lease]) -> None:
-        """These leases are being written now: buffered leases of the same messages are older, unless their number is
-        higher."""
+        """Drops the buffered leases that these, which are being written now, supersede. One with a higher receive
+        number stays."""
         for lease in leases:
             known = self._pending.get(lease.address)
             if known is not None and known.receive_number <= lease.receive_number:
                 del self._pending[lease.address]
 
     def flush(self) -> None:
+        """Passes all buffered leases to `write` now."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

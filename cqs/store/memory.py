@@ -41,7 +41,7 @@ SCAN_PAGE = 1_000
 
 
 class MemoryStore:
-    """A `Store`. Belongs to one event loop."""
+    """Implements `Store` with dictionaries. Belongs to one event loop."""
 
     rows = 1
     reads_confirm = True
@@ -74,7 +74,7 @@ class MemoryStore:
         return ClockState(0)
 
     async def save_clock(self, state: ClockState) -> None:
-        """No later run has this store."""
+        """Does nothing, since no later run has this store."""
 
     async def list_nonempty(self) -> list[int]:
         self._check_open()

@@ -13,7 +13,8 @@ DUE_SHARE = 0.75
 
 
 class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Of the table that has used up the largest share of its gc_grace. Nodes of different versions share it as JSON."""
+    """Describes the last complete repair of the table that has used up the largest share of its gc_grace. Nodes of
+    different versions share it as JSON."""
 
     table: str = ""
     grace_s: int = 0
@@ -29,7 +30,7 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
     """There were incremental repairs among the records that were read."""
 
     def measure_age_s(self, now_ms: int) -> float:
-        """NaN if it is unknown, infinite if no repair was found, 0 if none is needed."""
+        """Returns the last repair's age: NaN if it is unknown, infinite if none was found, 0 if none is needed."""
         if self.problem:
             return math.nan
         if not self.is_needed:
@@ -43,7 +44,7 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
         return Level.WARNING if self.problem or age_s > DUE_SHARE * self.grace_s else Level.OK
 
     def describe(self, now_ms: int) -> str:
-        """In whole sentences."""
+        """Explains the status to an operator, in whole sentences."""
         if self.problem:
             return f"The time of Cassandra's last complete repair is unknown. {self.problem}"
         if not self.is_needed:

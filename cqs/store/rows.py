@@ -31,7 +31,7 @@ _HEAD = struct.Struct("<qqqqqq")
 
 
 class _Meta(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """The rare fields. Fields may be added, never renamed."""
+    """Holds the fields that few messages have. Fields may be added, never renamed."""
 
     sender_id: str = ""
     attributes: tuple[Attribute, ...] = ()
@@ -49,7 +49,8 @@ _decode_meta = msgspec.msgpack.Decoder(_Meta).decode
 
 
 def encode(storage_id: int, message: Message) -> Row:
-    """Raises UnicodeEncodeError for text that is not valid Unicode (a lone surrogate)."""
+    """Returns the message's row, with its checksum. Raises UnicodeEncodeError for text that is not valid Unicode (a
+    lone surrogate)."""
     address = message.address
     key = ids.key_of(address)
     tail = ids.tail_of(address)
@@ -75,7 +76,7 @@ def encode(storage_id: int, message: Message) -> Row:
 
 
 def decode(row: Row) -> Message | None:
-    """None when the row is damaged."""
+    """Returns the row's message, or None if the row is damaged."""
     key, storage_id, tail, sequence, sent_ms, visible_ms, group, checksum, meta, body = row
     try:
         if checksum != _checksum(key, storage_id, tail, sequence, sent_ms, visible_ms, group, meta, body):
@@ -111,7 +112,8 @@ def describe(
     group: str | None,
     *lease: Any,
 ) -> Stored:
-    """From the columns without the contents, and then those of the lease, whose first is None if there is none."""
+    """Builds a `Stored` from a row's columns without the contents, followed by those of its lease. The first of these
+    is None if there is no lease."""
     address = ids.pack(key, tail)
     return Stored(
         address,

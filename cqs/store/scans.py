@@ -20,6 +20,8 @@ ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
 
 
 class DeepScan(Protocol):
+    """Yields a queue's messages in pages, without trusting its low-water marks."""
+
     def __call__(self, queue: Queue, /, *, end: int = ids.END) -> AsyncIterator[list[Stored]]: ...
 
 
@@ -39,7 +41,7 @@ async def _read_nothing(_: Queue, __: Sequence[int]) -> list[Message]:
 
 @dataclass(frozen=True, slots=True)
 class StoreScans:
-    """How a node finds the messages that an ordinary read of its store misses, and rules out those in doubt."""
+    """Holds the functions that find the messages which an ordinary read misses, and that rule out those in doubt."""
 
     deep_scan: DeepScan = _scan_nothing
     """All messages of a queue in the store; when repeated, also those that came in below its low-water marks."""

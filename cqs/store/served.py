@@ -16,7 +16,7 @@ from cqs.util.private_file import make_private_file
 
 
 class StoreLost(StoreUnavailable):
-    """The store that was served is gone."""
+    """Raised when the store that was served is gone."""
 
     def __init__(self, problem: str, remedy: str) -> None:
         super().__init__(f"{problem}: {remedy}.")
@@ -24,13 +24,15 @@ class StoreLost(StoreUnavailable):
 
 
 class ServedMark:
-    """For a store on other machines. Each place has a mark of its own, so that a server can be given another store."""
+    """Remembers, in a local file, which store on other machines this server has served. Each place has a mark of its
+    own, so that a server can be given another store."""
 
     def __init__(self, folder: Path, place: str) -> None:
         self._place, self._path = place, folder / f"served-{_digest(place.encode())[:12]}"
 
     def check(self, secret: bytes | None) -> None:
-        """`secret` is that of the store which is there now; None = there is none. Raises StoreLost."""
+        """Raises StoreLost if the store that was served is missing or was created anew. `secret` is that of the store
+        which is there now, or None if there is none."""
         try:
             served = self._path.read_text(errors="replace").strip()
         except OSError:
@@ -43,7 +45,7 @@ class ServedMark:
             )
 
     def confirm(self, secret: bytes) -> None:
-        """As `check`, and then leaves the mark, if the data directory can be written."""
+        """Checks the store as `check` does, and then leaves the mark, if the data directory can be written."""
         self.check(secret)
         with suppress(OSError):
             if not self._path.exists():

@@ -13,7 +13,7 @@ TOMBSTONES_MAX = 65_536
 
 
 class Tombstones:
-    """A bounded set of addresses; remembers at least the last TOMBSTONES_MAX / 2. Belongs to one thread."""
+    """Remembers recently deleted addresses, at least the last TOMBSTONES_MAX / 2. Belongs to one thread."""
 
     def __init__(self, count_max: int = TOMBSTONES_MAX) -> None:
         self._young_max = count_max // 2

@@ -50,14 +50,15 @@ def encode(topic: Topic) -> str:
 
 
 def compare(old: Topic | None, new: Topic) -> tuple[list[tuple[str, str]], list[str]]:
-    """The subscriptions to write, as id and definition, and the ids of those to delete."""
+    """Returns the subscriptions to write, as id and definition, and the ids of those to delete."""
     changed = compare_subscriptions(old, new).items()
     written = [(id_, _encode_subscription(one)) for id_, (_, one) in changed if one is not None]
     return written, [id_ for id_, (_, one) in changed if one is None]
 
 
 def decode(rows: Sequence[Sequence[Any]]) -> Topic | None:
-    """From COLUMNS of one topic, in order. Raises Unreadable: to skip a subscription would lose its messages."""
+    """Builds a topic from its rows, which have COLUMNS and are in order; None if its own row is missing. Raises
+    Unreadable: to skip a subscription would lose its messages."""
     if not rows or rows[0][2]:
         return None
     subscriptions = tuple(_subscriptions.one(text, *key) for *key, text in rows[1:])
@@ -65,7 +66,7 @@ def decode(rows: Sequence[Sequence[Any]]) -> Topic | None:
 
 
 def decode_all(rows: Iterable[Sequence[Any]]) -> list[Topic]:
-    """From the rows of all topics, those of each together. Leaves out what can't be read."""
+    """Builds all topics from their rows, which are grouped by topic. Leaves out what can't be read."""
     topics = []
     for _, own in groupby(rows, lambda row: (row[0], row[1])):
         with suppress(Unreadable):

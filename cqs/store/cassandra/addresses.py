@@ -27,30 +27,32 @@ Place = tuple[int, int]
 
 
 def split_address(address: int) -> Place:
+    """Returns the address's clustering columns, `at` and `incarnation`."""
     return ids.key_of(address), address & INCARNATION_MASK
 
 
 def join_address(row: int, at: int, incarnation: int) -> int:
+    """Returns the address that these key columns stand for."""
     return ids.pack(at, row << ids.INCARNATION_BITS | incarnation)
 
 
 def at_of_ms(ms: int) -> int:
-    """The lowest `at` of this millisecond; 0 for times before 1970."""
+    """Returns the lowest `at` of this millisecond; 0 for times before 1970."""
     return max(0, ms) << ids.COUNTER_BITS
 
 
 def write_timestamp(address: int) -> int:
-    """The insert's timestamp; the delete's is one more."""
+    """Returns the insert's timestamp; the delete's is one more."""
     return ids.ms_of(address) * 1_000
 
 
 def remaining_ttl_s(address: int, now_ms: int) -> int:
-    """Seconds until the address is TTL_S_MAX old."""
+    """Returns the seconds until the address is TTL_S_MAX old."""
     return max(TTL_S_MIN, min(TTL_S_MAX, TTL_S_MAX - (now_ms - ids.ms_of(address)) // 1_000))
 
 
 def by_row(addresses: Iterable[int]) -> dict[int, list[int]]:
-    """The addresses, grouped by row."""
+    """Returns the addresses, grouped by row."""
     rows: dict[int, list[int]] = {}
     for address in addresses:
         rows.setdefault(ids.row_of(address), []).append(address)

@@ -29,7 +29,7 @@ from cqs.util.tasks import Loop
 
 
 def build_options(wanted: Backends) -> Options:
-    """Raises ConfigError."""
+    """Converts the settings to the options of a connection. Raises ConfigError."""
     return Options(
         hosts=wanted.cassandra,
         port=wanted.cassandra_port,
@@ -44,6 +44,8 @@ def build_options(wanted: Backends) -> Options:
 
 
 class CassandraBackend(Backend):
+    """Provides a cluster's store, identities and coordination from one keyspace, and watches its repairs."""
+
     name, title = "cassandra", "Cassandra"
     is_shared = True
     is_local = False

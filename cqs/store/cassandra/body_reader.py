@@ -35,7 +35,8 @@ QUEUES_MAX = 20_000
 
 
 class BodyReader:
-    """Belongs to one event loop."""
+    """Reads message bodies in queries that are sized to keep the bytes in flight within a budget. Belongs to one event
+    loop."""
 
     def __init__(self, session: Session, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
@@ -46,8 +47,8 @@ class BodyReader:
         self._large: set[int] = set()
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str) -> dict[int, Row]:
-        """The columns of those that exist, by address. Raises StoreUnavailable, at once if the queue's reads are
-        behind. After an error no further query is sent."""
+        """Returns the columns of the messages that exist, by address. Raises StoreUnavailable, at once if the queue's
+        reads are behind. After an error no further query is sent."""
         if not addresses:
             return {}
         self._choose_budget(storage_id, profile).check((storage_id, "read"))

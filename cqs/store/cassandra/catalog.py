@@ -33,7 +33,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Catalog:
-    """Belongs to one event loop."""
+    """Reads the definitions of queues, and changes them by conditional writes. Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock) -> None:
         self._session = session
@@ -49,7 +49,7 @@ class Catalog:
         return [QueueName(account, name) for account, name, definition in rows if definition is not None]
 
     async def storage_ids(self) -> set[int]:
-        """Storage ids of all queues, including those whose definition can't be read."""
+        """Returns the storage ids of all queues, including those whose definition can't be read."""
         return list_storage_ids(await self._session.all(cql.ALL_STORAGE_IDS))
 
     async def find(self, key: QueueName) -> Queue | None:
@@ -59,7 +59,8 @@ class Catalog:
         return self._queues.one(rows[0][0], key.account, key.name) if rows else None
 
     async def _settle(self, key: QueueName) -> None:
-        """By all data centres if they can, else by this one: so it needs no more replicas than a read."""
+        """Completes or rules out a queue's write of unknown outcome. All data centres decide if they can, else this
+        one, so it needs no more replicas than a read."""
         doubtful, writes = self._in_doubt[key], [Write(cql.SETTLE_QUEUE, (key.account, key.name))]
         try:
             try:
@@ -91,7 +92,7 @@ class Catalog:
         return self._queues.one(decision.found[0]["definition"], queue.account, queue.name)
 
     async def save(self, queue: Queue) -> Queue | None:
-        """The version that was replaced; None when the condition did not hold."""
+        """Stores the queue's next version. Returns the one that it replaced, or None if the condition did not hold."""
         known = await self.find(queue.key)
         if known is None or known.uid != queue.uid or known.version != queue.version - 1:
             return None
@@ -105,7 +106,7 @@ class Catalog:
         return await self.find(queue.key) == queue
 
     async def drop(self, queue: Queue, now_ms: int) -> Queue | None:
-        """Its last version; None when the queue was gone already."""
+        """Deletes the queue. Returns its last version, or None if it was gone already."""
 
         async def is_gone() -> bool:
             known = await self.find(queue.key)
@@ -123,8 +124,8 @@ class Catalog:
         raise StoreUnavailable(f"Queue {queue.name} was not deleted, because others kept changing it. Try again.")
 
     async def _note_dropped(self, queue: Queue, now_ms: int) -> None:
-        """Never raises: the queue is gone, and whoever deleted it must be told so; at worst its name can be reused too
-        early."""
+        """Records when the queue was deleted. Never raises: the queue is gone, and whoever deleted it must be told so;
+        at worst its name can be reused too early."""
         try:
             await self._session.write([Write(cql.NOTE_DROPPED, (queue.account, queue.name, now_ms))])
         except CqsError as error:
@@ -141,14 +142,14 @@ async def _never() -> bool:
 
 
 class MoveTasks:
-    """Belongs to one event loop."""
+    """Stores the latest move tasks of each source queue. Belongs to one event loop."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         self._tasks = Definitions(MoveTask)
 
     async def all(self) -> list[MoveTask]:
-        """Newest first."""
+        """Returns the tasks of all queues, newest first."""
         tasks = self._tasks.all(await self._session.all(cql.ALL_MOVE_TASKS, (MOVE_TASKS_KEPT,)))
         return sorted(tasks, key=lambda task: (task.started_ms, task.handle), reverse=True)
 

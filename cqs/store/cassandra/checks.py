@@ -32,7 +32,7 @@ _DURABLE = ("group", "batch")
 
 
 async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
-    """Findings for the cluster, and for each of its nodes that has a problem."""
+    """Returns findings for the cluster, and for each of its nodes that has a problem."""
     part = f"cassandra {options.place}"
     try:
         found = await look(options, clock)
@@ -78,20 +78,20 @@ async def _check_statements(options: Options, clock: Clock, found: ProbeResult) 
 
 
 def assess_objections(objections: Sequence[Objection], options: Options) -> list[Finding]:
-    """One finding for each cause, however many statements and nodes it affects."""
+    """Returns one finding for each cause, however many statements and nodes it affects."""
     groups: dict[tuple[Verdict, str], list[Objection]] = {}
     for one in objections:
         groups.setdefault((one.verdict, _suggest_remedy(one, options)), []).append(one)
     findings = []
     for (verdict, to_do), group in groups.items():
         names, nodes = _name_some([one.statement for one in group]), _name_some([one.address for one in group])
-        told = {
+        text = {
             Verdict.REFUSED: f"Cassandra at {nodes} refuses {names}",
             Verdict.WARNED: f"Cassandra at {nodes} warns of {names}",
             Verdict.UNTRIED: f"the statements from {names} on could not be tried at {nodes}",
         }[verdict]
         level = Level.ERROR if verdict is Verdict.REFUSED else Level.WARNING
-        findings.append(Finding(level, "guardrails", f"{told}: {group[0].text}", to_do))
+        findings.append(Finding(level, "guardrails", f"{text}: {group[0].text}", to_do))
     return findings or [ok("guardrails", "Cassandra accepts every kind of statement, at its largest")]
 
 
@@ -134,7 +134,7 @@ def assess_repair(status: RepairStatus, options: Options, now_ms: int) -> Findin
 
 
 def assess_cluster(part: str, options: Options, found: ProbeResult) -> list[Finding]:
-    """The findings from this look: first each node that has a problem, then the cluster as a whole."""
+    """Returns the findings from this look: first each node that has a problem, then the cluster as a whole."""
     wrong = [*_versions(found), *_datacenter(part, options, found), *_keyspace(part, options, found)]
     versions = ", ".join(sorted({node.version for node in found.nodes if node.version}))
     count, answered = counted(len(found.nodes), "node"), sum(not node.problem for node in found.nodes)
@@ -201,8 +201,8 @@ def _versions(found: ProbeResult) -> Iterator[Finding]:
     for node in found.nodes:
         numbers = tuple(map(int, re.findall(r"\d+", node.version)))
         if numbers and numbers < VERSION_MIN:
-            told = f"Cassandra {node.version} is too old: CQS needs {VERSION_MIN[0]}.{VERSION_MIN[1]} or newer"
-            yield error(f"cassandra {node.address}", told, "upgrade it")
+            text = f"Cassandra {node.version} is too old: CQS needs {VERSION_MIN[0]}.{VERSION_MIN[1]} or newer"
+            yield error(f"cassandra {node.address}", text, "upgrade it")
 
 
 def _datacenter(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:
@@ -231,12 +231,12 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
     if found.unread:
         yield error(part, found.unread, _to_read(options, found))
     if not found.has_topics:
-        told = f"keyspace {options.keyspace} has no table for topics: queues are served, SNS calls are refused"
-        yield warning(part, told, "cqs schema apply; the nodes need no restart")
+        text = f"keyspace {options.keyspace} has no table for topics: queues are served, SNS calls are refused"
+        yield warning(part, text, "cqs schema apply; the nodes need no restart")
     if found.outstanding:
         lacks = [*found.outstanding[:2], "..."] if len(found.outstanding) > 2 else found.outstanding
-        told = f"keyspace {options.keyspace} is as an earlier version made it ({'; '.join(lacks)})"
-        yield warning(part, told, "cqs schema apply")
+        text = f"keyspace {options.keyspace} is as an earlier version made it ({'; '.join(lacks)})"
+        yield warning(part, text, "cqs schema apply")
     if found.replication is None:
         return
     copies = {name: int(count) for name, count in found.replication.items() if name != "class" and count.isdigit()}
@@ -261,7 +261,7 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
 
 
 def _choose_datacenter(options: Options, found: ProbeResult) -> str:
-    """The one that is set, or else one with replicas, or else any."""
+    """Returns the configured data centre, or else one with replicas, or else any."""
     known = [node.datacenter for node in found.nodes if node.datacenter]
     return options.datacenter or max(known, key=(found.replication or {}).__contains__, default="")
 

@@ -21,14 +21,14 @@ LOOK_S = 1.0
 
 
 async def store_ms(session: Session) -> int:
-    """The time on which most of this data centre's hosts agree. Raises StoreUnavailable."""
+    """Returns the time on which most of this data centre's hosts agree. Raises StoreUnavailable."""
     rows = await session.read(cql.READ_NOW, ())
     moment: datetime = rows[0][0]
     return round(moment.replace(tzinfo=UTC).timestamp() * 1_000)
 
 
 class EarlierClock:
-    """Belongs to one event loop."""
+    """Tells the time by this node's clock or by the store's, whichever is behind. Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock, now_s: Callable[[], float] = time.monotonic) -> None:
         self._session = session
@@ -39,11 +39,12 @@ class EarlierClock:
         """The store's time when this node's monotonic clock began."""
 
     async def look(self) -> None:
-        """Must be awaited before `now_ms`; asks the store at most once every LOOK_S. Raises StoreUnavailable."""
+        """Refreshes the reading of the store's clock. Must be awaited before `now_ms`; asks the store at most once
+        every LOOK_S. Raises StoreUnavailable."""
         if self._now_s() - self._looked_s >= LOOK_S:
-            told_ms = await store_ms(self._session)
+            read_ms = await store_ms(self._session)
             self._looked_s = self._now_s()
-            self._start_ms = told_ms - self._looked_s * 1_000
+            self._start_ms = read_ms - self._looked_s * 1_000
 
     def now_ms(self) -> int:
         return min(self._clock.now_ms(), round(self._start_ms + self._now_s() * 1_000))

@@ -45,14 +45,14 @@ _encode = msgspec.json.Encoder().encode
 
 
 class CassandraCoordination:
-    """A `Coordination` over the session of an open store. Belongs to one event loop."""
+    """Implements `Coordination` over the session of an open store. Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock) -> None:
         self._session = session
         self._clock = clock
         self._nodes = Definitions(Node)
         self._server_lists = Definitions(ServerList)
-        self._heard: dict[UUID, int] = {}
+        self._seen: dict[UUID, int] = {}
         """Stamp and minute of the news this node has heard."""
         self._minute = clock.now_ms() // MINUTE_MS
         self._marked_us: dict[cql.Row, int] = {}
@@ -95,8 +95,8 @@ class CassandraCoordination:
         return f"digest of {self.datacenter}"
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:
-        """While another holds the lease, this costs one read and no Paxos round. The read can only refuse: a lease is
-        granted by a conditional write alone."""
+        """Takes or renews a leadership's lease. While another holds the lease, this costs one read and no Paxos round.
+        The read can only refuse: a lease is granted by a conditional write alone."""
         if (name, holder) in self._renewed:
             self._renewed.remove((name, holder))
         elif any(known != holder for (known,) in whole(await self._session.read(cql.READ_LEAD, (name,)))):
@@ -212,30 +212,30 @@ class CassandraCoordination:
         first = self._minute - LOOK_BACK_MINUTES
         is_too_long = now - first > MINUTES_MAX
         fresh: list[Announcement] = []
-        heard: dict[UUID, int] = {}
+        seen: dict[UUID, int] = {}
         minutes = range(now - LOOK_BACK_MINUTES if is_too_long else first, now + LOOK_BACK_MINUTES + 1)
-        for minute, stamps in sorted((await self._find_unheard(minutes)).items()):
+        for minute, stamps in sorted((await self._find_unseen(minutes)).items()):
             for stamp, one in await self._read_news(minute, stamps):
-                heard[stamp] = minute
+                seen[stamp] = minute
                 fresh.append(one)
         self._minute = now
-        self._heard |= heard  # Only now, when all was read: minutes are partitions, and one may be out of reach.
-        self._heard = {stamp: minute for stamp, minute in self._heard.items() if minute >= now - 2 * LOOK_BACK_MINUTES}
+        self._seen |= seen  # Only now, when all was read: minutes are partitions, and one may be out of reach.
+        self._seen = {stamp: minute for stamp, minute in self._seen.items() if minute >= now - 2 * LOOK_BACK_MINUTES}
         return None if is_too_long else fresh
 
-    async def _find_unheard(self, minutes: range) -> dict[int, list[UUID]]:
-        """The stamps of the news that this node has not heard, by minute. During an outage there may be a lot of news,
-        so only these are read in full."""
-        unheard: dict[int, list[UUID]] = {}
+    async def _find_unseen(self, minutes: range) -> dict[int, list[UUID]]:
+        """Returns the stamps of the news that this node has not heard, by minute. During an outage there may be a lot
+        of news, so only these are read in full."""
+        unseen: dict[int, list[UUID]] = {}
         for asked in cql.split_keys(minutes, cql.PARTITION_KEYS_MAX):
             for minute, stamp in await self._session.all(cql.NEWS_STAMPS, (asked,)):
-                if stamp not in self._heard:
-                    unheard.setdefault(minute, []).append(stamp)
-        return unheard
+                if stamp not in self._seen:
+                    unseen.setdefault(minute, []).append(stamp)
+        return unseen
 
-    async def _read_news(self, minute: int, unheard: list[UUID]) -> list[tuple[UUID, Announcement]]:
+    async def _read_news(self, minute: int, unseen: list[UUID]) -> list[tuple[UUID, Announcement]]:
         found: list[tuple[UUID, Announcement]] = []
-        for asked in cql.split_keys(unheard):
+        for asked in cql.split_keys(unseen):
             rows = whole(await self._session.read(cql.READ_NEWS, (minute, asked)))
             found += [(stamp, Announcement(kind, subject)) for stamp, kind, subject in rows]
         return found

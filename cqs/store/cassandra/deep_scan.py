@@ -62,8 +62,8 @@ Range = tuple[int, int]
 
 
 class Progress(NamedTuple):
-    """What a complete deep scan leaves to the next: all rows from `resume_at` on, more ranges of some `rows`, and
-    the `survivors` of some."""
+    """Describes what a complete deep scan leaves to the next: all rows from `resume_at` on, more ranges of some `rows`,
+    and the `survivors` of some."""
 
     began_ms: int
     resume_at: int
@@ -71,13 +71,14 @@ class Progress(NamedTuple):
     survivors: dict[int, Survivors]
 
     def get_first_at(self, row: int) -> int:
-        """The row held no message below this."""
+        """Returns an `at` below which the row held no message."""
         listed = self.survivors[row].addresses[:1] if row in self.survivors else []
         return min([self.resume_at, *map(ids.key_of, listed), *(start_at for start_at, _ in self.rows.get(row, ()))])
 
 
 class Plan(NamedTuple):
-    """What a deep scan reads: `ranges` in all rows, more in some `rows`, and `survivors`. They may overlap."""
+    """Describes what a deep scan reads: `ranges` in all rows, more in some `rows`, and `survivors`. They may
+    overlap."""
 
     began_ms: int
     is_busy: bool
@@ -90,7 +91,7 @@ class Plan(NamedTuple):
 
 @dataclass(eq=False)
 class DeepScans:
-    """The progress of deep scans, by storage id. Methods raise StoreUnavailable."""
+    """Plans deep scans, and keeps their progress by storage id. Methods raise StoreUnavailable."""
 
     session: Session
     time: EarlierClock
@@ -103,8 +104,8 @@ class DeepScans:
         self._progress: LRUCache[int, Progress] = LRUCache(QUEUES_MAX)
 
     async def plan(self, queue: Queue, *, is_incremental: bool = False) -> Plan:
-        """The plan of a deep scan that begins now. It is incremental only if this node made the last scan, and few
-        messages have come and gone since."""
+        """Returns the plan of a deep scan that begins now. It is incremental only if this node made the last scan, and
+        few messages have come and gone since."""
         await self.time.look()
         now_ms, storage_id = self.time.now_ms(), queue.storage_id
         oldest_at = at_of_ms(max(queue.created_ms, now_ms - TTL_S_MAX * 1_000) - TRAIL_MS)
@@ -157,15 +158,15 @@ class DeepScans:
                     await save_survivors(self.session, storage_id, row, listed)
 
     async def find_floors(self, queue: Queue) -> dict[int, int]:
-        """By row, an `at` below which deep scans found no message, expired or not, although they looked again at the
-        first of the ages. Empty if none is known."""
+        """Returns, by row, an `at` below which deep scans found no message, expired or not, although they looked again
+        at the first of the ages. Empty if none is known."""
         if (last := await self._read_progress(queue.storage_id)) is None:
             return {}
         settled_at = _find_aged_at(last.began_ms, AGES_MS[0])
         return {row: min(last.get_first_at(row), settled_at) for row in range(self.rows)}
 
     async def _read_progress(self, storage_id: int) -> Progress | None:
-        """This node's, unless the stored one is later. That tells only where each row begins."""
+        """Returns this node's progress, unless the stored one is later. That tells only where each row begins."""
         found = await self.session.read(cql.READ_MARKS, to_progress_key(self.session, storage_id))
         stored: dict[int, int] = dict(whole(found))
         began_ms, own = stored.pop(_BEGAN_ROW, 0), self._progress.get(storage_id)
@@ -176,12 +177,12 @@ class DeepScans:
 
 
 def to_progress_key(session: Session, storage_id: int) -> tuple[str, int]:
-    """The partition of `low_water_marks` that holds a queue's progress."""
+    """Returns the partition of `low_water_marks` that holds a queue's progress."""
     return f"sweep in {session.datacenter}", storage_id
 
 
 def merge_ranges(ranges: Iterable[Range], end_at: int) -> list[Range]:
-    """Their union below `end_at`, in order."""
+    """Returns the union of the ranges below `end_at`, in order."""
     merged: list[Range] = []
     for low, high in sorted((low, min(high, end_at)) for low, high in ranges):
         if merged and low <= merged[-1][1]:
@@ -192,18 +193,19 @@ def merge_ranges(ranges: Iterable[Range], end_at: int) -> list[Range]:
 
 
 def _list_aged(queue: Queue, last_ms: int, now_ms: int) -> list[Range]:
-    """What has reached one of the ages between the two times, or has come near the end of its retention."""
+    """Returns what has reached one of the ages between the two times, or has come near the end of its retention."""
     retention_ms = queue.settings.retention_ms
     ages_ms = (*AGES_MS, retention_ms - min(retention_ms // 4, FULL_MINUTES * MINUTE_MS // 2))
     return [(_find_aged_at(last_ms, age_ms), _find_aged_at(now_ms, age_ms)) for age_ms in ages_ms]
 
 
 def _find_aged_at(now_ms: int, age_ms: int) -> int:
-    """Below this `at`, all has reached the age. It moves in steps, so that most scans have nothing to read for it."""
+    """Returns the `at` below which everything has reached the age. It moves in steps, so that most scans have nothing
+    to read for it."""
     step_ms = min(age_ms // 8, 10 * MINUTE_MS)
     return at_of_ms((now_ms - age_ms) // step_ms * step_ms)
 
 
 def _longest_period(one_ms: int, other_ms: int) -> int:
-    """The longest of the periods of 1, 2, 4, … minutes that began anew between the two times; at least 1."""
+    """Returns the longest of the periods of 1, 2, 4, … minutes that began anew between the two times; at least 1."""
     return 1 << max(0, (one_ms // MINUTE_MS ^ other_ms // MINUTE_MS).bit_length() - 1)

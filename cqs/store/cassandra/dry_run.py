@@ -46,6 +46,8 @@ _SERVER_TEXT = re.compile(r'message="(.*?)"?$', re.DOTALL)
 
 
 class Verdict(Enum):
+    """Says whether a node refused a statement, warned of it, or could not be asked."""
+
     REFUSED = "refused"
     WARNED = "warned"
     UNTRIED = "untried"
@@ -54,7 +56,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """What the node at `address` said about a statement, which is named as in `statements`."""
+    """Holds what the node at `address` said about a statement, which is named as in `statements`."""
 
     address: str
     statement: str
@@ -63,7 +65,8 @@ class Objection:
 
 
 def measure_largest_body(topics: Iterable[Topic]) -> int:
-    """In bytes. A topic stores copies in their JSON envelope, where each byte of the message may need an escape."""
+    """Returns the size of the largest body that may be stored, in bytes. A topic stores copies in their JSON envelope,
+    where each byte of the message may need an escape."""
     sizes = [one.message_size_max for one in topics if not all(each.is_raw for each in one.subscriptions)]
     return max(BODY_BYTES_MAX, max(sizes, default=0) * _ESCAPE_BYTES + _ENVELOPE_BYTES)
 
@@ -71,8 +74,9 @@ def measure_largest_body(topics: Iterable[Topic]) -> int:
 async def try_statements(
     options: Options, clock: Clock, *, has_topics: bool, is_global: bool, body_bytes: int = BODY_BYTES_MAX
 ) -> list[Objection]:
-    """Leaves only a tombstone for each table and node. Skips nodes that are down. `is_global`: the keyspace is in
-    several data centres. Raises StoreUnavailable if no node answers."""
+    """Runs every statement on every node of the data centre, and returns their objections. Leaves only a tombstone for
+    each table and node. Skips nodes that are down. `is_global`: the keyspace is in several data centres. Raises
+    StoreUnavailable if no node answers."""
     wanted = cql.ALL + cql.TOPICS if has_topics else cql.ALL
     named = {name: one for name, one in vars(cql).items() if isinstance(one, Statement) and one in wanted}
     link = _DryRun(options, clock, named, is_global, body_bytes)
@@ -99,7 +103,8 @@ class _DryRun(connect.ClusterConnection):
             return [one for found in threads.map(self._try_node, hosts, range(len(hosts))) for one in found]
 
     def _try_node(self, host: Any, key: int) -> list[Objection]:
-        """Each node has its own `key`, so that their conditional writes do not contend."""
+        """Tries all statements on one node. Each node has its own `key`, so that their conditional writes do not
+        contend."""
         found: list[Objection] = []
         for name, statement in self._named.items():
             try:
@@ -149,19 +154,19 @@ class _DryRun(connect.ClusterConnection):
         yield BatchStatement(BatchType.UNLOGGED).add(prepared, values).add(deletion)
 
     def _find_partition_key(self, marker: Any) -> dict[str, str]:
-        """The types of its columns, by name, for the table of a bind marker."""
+        """Returns the types of the partition key's columns, by name, for the table of a bind marker."""
         table = self._opened().cluster.metadata.keyspaces[marker.keyspace_name].tables[marker.table_name]
         return {column.name: column.cql_type for column in table.partition_key}
 
 
 def disarm(statement: Statement) -> str:
-    """Its CQL, without a condition that holds on an empty partition."""
+    """Returns the statement's CQL, without a condition that holds on an empty partition."""
     write, keyword, conditions = statement.cql.replace(" IF NOT EXISTS", "").partition(" IF ")
     return write + keyword + conditions.replace(" = NULL", " != NULL")
 
 
 def _list_profiles(statement: Statement, is_global: bool) -> list[Any]:
-    """Its usual consistency level, and each rare level for one of the statements that use it."""
+    """Returns its usual consistency level, and each rare level for one of the statements that use it."""
     if statement.kind is Kind.DECIDE and " IF " in disarm(statement):
         return [connect.CATALOGUE if statement in cql.CATALOGUE else connect.DECIDE]
     rare = {cql.READ_MESSAGES: connect.REPLICAS, cql.QUEUE_ROW: connect.SERIAL_READ}
@@ -183,12 +188,13 @@ def _make_extreme(marker: Any, partition_key: Mapping[str, str], key: int) -> ob
 
 
 def _make_unused(kind: str, key: int) -> object:
-    """A column of a partition key. No id or minute is that low, and no name has such characters."""
+    """Returns a value that no data has, for a column of a partition key. No id or minute is that low, and no name has
+    such characters."""
     return {"bigint": _UNUSED_NUMBER + key, "smallint": -1, "text": f"(cqs doctor {key})"}[kind]
 
 
 def _make_element(kind: Any, number: int) -> object:
-    """A value of one of the driver's types, which differs for each number."""
+    """Returns a value of one of the driver's types, which differs for each number."""
     if kind.typename == "tuple":
         return tuple(_make_element(part, number) for part in kind.subtypes)
     others = {"varchar": str(number), "text": str(number), "timeuuid": min_uuid_from_time(number)}

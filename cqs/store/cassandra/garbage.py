@@ -35,7 +35,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class GarbageCollector:
-    """Belongs to one event loop."""
+    """Deletes the partitions of purged and deleted queues in the background. Belongs to one event loop."""
 
     def __init__(self, session: Session, messages: Messages, clock: Clock, rows: int) -> None:
         self._session = session
@@ -72,7 +72,7 @@ class GarbageCollector:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def stop(self) -> None:
-        """Leaves the rest to another start."""
+        """Stops deleting, and leaves the rest to another start."""
         for task in self._tasks:
             task.cancel()
         await self.rest()

@@ -35,7 +35,7 @@ PARTITIONS = range(-16, 0)
 
 
 class CassandraGlobalStore:
-    """Uses the session of an open store."""
+    """Implements `GlobalStore` over the session of an open store."""
 
     def __init__(self, store: CassandraStore, clock: Clock) -> None:
         self._session, self._messages, self._clock = store.session, store.messages, clock
@@ -47,7 +47,8 @@ class CassandraGlobalStore:
         await self._session.write([Write(cql.ADD_CHANGE, values)])
 
     async def remove_change(self, change: QueueChange) -> None:
-        """Nodes of 0.5.0 and before stamp a change when they write it, which is later than its `at_ms`."""
+        """Deletes the change with a timestamp in the future. Nodes of 0.5.0 and before stamp a change when they write
+        it, which is later than its `at_ms`."""
         stamp = (max(self._clock.now_ms(), change.at_ms) + REMOVAL_AHEAD_MS) * 1_000
         await self._session.write([Write(cql.REMOVE_CHANGE, (stamp, *_to_key(change)))])
 
@@ -67,7 +68,8 @@ class CassandraGlobalStore:
         return present == old and (await self._session.decide([Write(cql.REPLACE_QUEUE, values)])).is_applied
 
     async def _read_definition(self, key: QueueName) -> tuple[Queue | None, str | None]:
-        """The serial read completes a conditional write that the partition interrupted, or rules it out."""
+        """Returns the queue and its stored text, as all data centres have them. The serial read completes a conditional
+        write that the partition interrupted, or rules it out."""
         values = key.account, key.name
         await self._session.read(cql.QUEUE_ROW, values, SERIAL_READ)
         rows = whole(row[:1] for row in await self._session.read(cql.QUEUE_ROW, values, EVERYWHERE))

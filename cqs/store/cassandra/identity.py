@@ -39,7 +39,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 class CassandraIdentities:
-    """An `IdentityStore` over the session of an open store. Belongs to one event loop."""
+    """Implements `IdentityStore` over the session of an open store. Belongs to one event loop."""
 
     def __init__(self, session: Session, require: Callable[[Feature], Awaitable[None]] = require_nothing) -> None:
         self._session, self._require = session, require
@@ -76,7 +76,8 @@ class CassandraIdentities:
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
     async def _read_users(self) -> dict[str, StoredUser]:
-        """By name, with the users in order. Edits are read last, since one older than its user's row would undo it."""
+        """Returns all users with their edits, by name and with the users in order. Edits are read last, since one older
+        than its user's row would undo it."""
         rows = self._users.all(_named(whole(await self._read_all("user"))))
         edits: defaultdict[str, list[UserEdit]] = defaultdict(list)
         for one in self._edits.all(_named(await self._read_all(user_edits.KIND))):
@@ -85,7 +86,7 @@ class CassandraIdentities:
         return {name: StoredUser(users.get(name), edits[name]) for name in (*users, *edits)}
 
     async def _read_user(self, name: str) -> StoredUser:
-        """As `_read_users`, for one name. Raises Unreadable."""
+        """Returns one user with its edits. Raises Unreadable."""
         rows = whole(await self._read_all("user", start=name, end=f"{name} "))
         edits = self._edits.all(_named(await self._read_all(user_edits.KIND, start=f"{name} ", end=f"{name}!")))
         return StoredUser(user_edits.merge(self._users.one(rows[0][2], name), edits) if rows else None, edits)
@@ -95,7 +96,7 @@ class CassandraIdentities:
         return tuple(dict.fromkeys(key for row in rows for key in row.wrapped))
 
     async def _read_all(self, kind: str, profile: str = PLAIN, start: str = "", end: str = AFTER_NAMES) -> list[Row]:
-        """Name, owner and definition of each."""
+        """Returns the name, owner and definition of each record of this kind."""
         realm = USAGE_REALM if kind == KEY_USAGE else REALM
 
         async def read(low: str, high: str) -> list[Row]:
@@ -104,7 +105,7 @@ class CassandraIdentities:
         return await read_range(read, start, end, split_names)
 
     async def synchronize(self) -> None:
-        """Cassandra repairs what it reads."""
+        """Reads the keys from all data centres, which makes Cassandra repair them."""
         try:
             for kind in ("key", "sealing keys", "declarations", "data key"):
                 await self._read_all(kind, EVERYWHERE)
@@ -124,7 +125,8 @@ class CassandraIdentities:
         return await self._change(plan, lambda: self._is("user", user.name, user))
 
     async def _may_write_edits(self) -> bool:
-        """While an older node runs, users are written as that one does, so that all nodes read the same users."""
+        """Returns whether all nodes know user edits. While an older node runs, users are written as that one does, so
+        that all nodes read the same users."""
         try:
             await self._require(USER_EDITS)
         except UnsupportedOperation:

@@ -17,7 +17,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class LeaseBuffers:
-    """A buffer for each queue with receives. Belongs to one event loop."""
+    """Keeps a buffer for each queue with receives. Belongs to one event loop."""
 
     def __init__(self, write: Callable[[int, Sequence[Lease]], Awaitable[None]]) -> None:
         self.failures = 0
@@ -27,6 +27,7 @@ class LeaseBuffers:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def add(self, storage_id: int, leases: Sequence[Lease]) -> None:
+        """Buffers the leases, to be written in the background."""
         buffer = self._buffers.get(storage_id)
         if buffer is None:
             if len(self._buffers) >= QUEUES_MAX:
@@ -35,13 +36,13 @@ class LeaseBuffers:
         buffer.add(leases)
 
     def discard(self, storage_id: int, addresses: Sequence[int]) -> None:
-        """These messages are being deleted."""
+        """Drops the buffered leases of messages that are being deleted."""
         buffer = self._buffers.get(storage_id)
         if buffer is not None:
             buffer.discard(addresses)
 
     def overtake(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """These leases are being written now."""
+        """Drops the buffered leases that these, which are being written now, supersede."""
         buffer = self._buffers.get(storage_id)
         if buffer is not None:
             buffer.overtake(leases)
@@ -53,11 +54,11 @@ class LeaseBuffers:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _post(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        task = asyncio.ensure_future(self._write_down(storage_id, leases))
+        task = asyncio.ensure_future(self._write_or_log(storage_id, leases))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _write_down(self, storage_id: int, leases: Sequence[Lease]) -> None:
+    async def _write_or_log(self, storage_id: int, leases: Sequence[Lease]) -> None:
         try:
             await self._write(storage_id, leases)
         except CqsError as error:

@@ -29,7 +29,8 @@ WriteEnded = Callable[[int, Sequence[Lease]], Awaitable[None]]
 
 
 class LeaseCache:
-    """Belongs to one event loop."""
+    """Keeps this process's leases until they expire, and then stores those whose messages still exist. Belongs to one
+    event loop."""
 
     def __init__(self, clock: Clock, existing: Existing, write_ended: WriteEnded) -> None:
         """`existing(storage_id, addresses)` returns the messages that exist, `write_ended(storage_id, leases)` writes
@@ -64,7 +65,7 @@ class LeaseCache:
         return left_over
 
     def forget(self, addresses: Sequence[int]) -> None:
-        """The messages were deleted, or received again."""
+        """Drops the leases of messages that were deleted, or received again."""
         if self._minute_of:
             for address in addresses:
                 minute = self._minute_of.pop(address, None)

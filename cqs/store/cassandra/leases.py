@@ -56,7 +56,7 @@ MINUTES_NOTED_MAX = 50_000
 
 
 class Seen(NamedTuple):
-    """A lease, with what orders it among those of its message: the greatest is the newest."""
+    """Holds a lease, with what orders it among those of its message: the greatest is the newest."""
 
     number: int
     written_us: int
@@ -101,7 +101,7 @@ class _LeaseCursor:
 
 
 class Leases:
-    """Leases as rows. Belongs to one event loop."""
+    """Writes leases as rows, and finds the newest one of each message. Belongs to one event loop."""
 
     def __init__(self, session: Session, partitions: WriteBatcher, clock: Clock, time: EarlierClock) -> None:
         self._session = session
@@ -117,7 +117,8 @@ class Leases:
         return [replace(one, handed_us=self._handed_us) for one in leases]
 
     async def write(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """Durable when it returns. Raises as `together`, for which an empty write would count as done."""
+        """Stores current and ended leases, each in its table, and returns once that is durable. Raises as `together`,
+        for which an empty write would count as done."""
         now_ms, writes = self._clock.now_ms(), []
         if living := [one for one in leases if one.hidden_until_ms > now_ms]:
             writes.append(self._write_living(storage_id, living, now_ms))
@@ -146,7 +147,7 @@ class Leases:
             del self._noted[next(iter(self._noted))]
 
     async def write_ended(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """Kept for as long as their messages. Durable when it returns."""
+        """Stores leases in `receives`, where they last as long as their messages. Durable when it returns."""
         now_ms = self._clock.now_ms()
         rows: dict[int, list[Write]] = {}
         for one in leases:
@@ -186,7 +187,7 @@ class Leases:
         return [_from_receive(row, columns) for columns in await self._session.read(cql.SCAN_RECEIVES, values)]
 
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
-        """The newest lease of each, in order."""
+        """Returns the newest lease of each message, in order, or None for one that has none."""
         newest: Newest = {}
         storage_id = queue.storage_id
         chunks = cql.split_keys(addresses)

@@ -50,7 +50,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class _Known:
-    """The marks and late arrivals of one queue."""
+    """Holds the marks and late arrivals of one queue."""
 
     __slots__ = ("late", "listed_ms", "loaded_ms", "marks", "missed", "saved")
 
@@ -66,7 +66,7 @@ class _Known:
 
 
 class LowWaterMarks:
-    """Belongs to one event loop."""
+    """Tracks where each row's messages begin, and which ones arrived late below that. Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock, time: EarlierClock, tombstones: Tombstones) -> None:
         self._session = session
@@ -78,8 +78,8 @@ class LowWaterMarks:
         self._advancing: set[tuple[int, int]] = set()
 
     async def load(self, queue: Queue, *, is_fresh: bool = False) -> None:
-        """Must be awaited before `floor`, `late` and `limit`; asks the store at most once a second, unless
-        `is_fresh`."""
+        """Reads the queue's marks and late arrivals. Must be awaited before `floor`, `late` and `limit`; asks the store
+        at most once a second, unless `is_fresh`."""
         known = self._of(queue.storage_id)
         now_ms = self._clock.now_ms()
         if not is_fresh and known.loaded_ms and known.loaded_ms <= now_ms < known.loaded_ms + RELOAD_MS:
@@ -94,13 +94,13 @@ class LowWaterMarks:
         known.loaded_ms = now_ms
 
     def floor(self, queue: Queue, row: int) -> int:
-        """The `at` from which to read the row."""
+        """Returns the `at` from which to read the row."""
         kept_ms = TTL_S_MAX * 1_000 if queue.dead_letters_expired else queue.settings.retention_ms
         oldest_ms = max(queue.created_ms, self._time.now_ms() - kept_ms) - TRAIL_MS
         return max(at_of_ms(oldest_ms), self._of(queue.storage_id).marks.get(row, 0))
 
     def late(self, queue: Queue, row: int, end_at: int = 0) -> list[int]:
-        """Addresses below `end_at`, or else the floor, that may be messages, in order."""
+        """Returns the late addresses below `end_at`, or else the floor, that may be messages, in order."""
         late = self._of(queue.storage_id).late.get(row)
         if not late:
             return []
@@ -108,7 +108,7 @@ class LowWaterMarks:
         return sorted([address for address in late if ids.key_of(address) < end_at])
 
     async def list_late(self, queue: Queue) -> list[int]:
-        """The late addresses of all rows, as the store has them now."""
+        """Returns the late addresses of all rows, as the store has them now."""
         await self._time.look()
         began_ms = self._time.now_ms()
         late = [join_address(*columns) for columns in await self._session.all(cql.READ_LATE, (queue.storage_id,))]
@@ -118,12 +118,12 @@ class LowWaterMarks:
         return late
 
     def limit(self) -> int:
-        """The highest `at` to which a read that begins now may move a mark."""
+        """Returns the highest `at` to which a read that begins now may move a mark."""
         return at_of_ms(self._time.now_ms() - TRAIL_MS)
 
     def learn(self, queue: Queue, row: int, first_at: int, limit_at: int) -> None:
-        """A read from the floor on found no message below `first_at`. `limit_at`: the `limit` when it began,
-        since a long read reflects the present only in what it read last."""
+        """Advances the row's mark after a read from the floor on found no message below `first_at`. `limit_at`: the
+        `limit` when it began, since a long read reflects the present only in what it read last."""
         at = min(first_at, limit_at)
         known = self._of(queue.storage_id)
         if at <= known.marks.get(row, 0):
@@ -135,8 +135,8 @@ class LowWaterMarks:
             self._start(self._session.write([Write(cql.SAVE_MARK, values)]), "low_water_mark_not_saved")
 
     async def expect_late(self, storage_id: int, addresses: Sequence[int]) -> None:
-        """Must be awaited before these messages are stored: records those that are late. Raises StoreUnavailable: then
-        store nothing."""
+        """Records which of these messages are late; it must be awaited before they are stored. Raises StoreUnavailable:
+        then store nothing."""
         now_ms = self._clock.now_ms()
         oldest_ms = now_ms - LATE_MS
         late = [address for address in addresses if ids.ms_of(address) < oldest_ms]
@@ -148,7 +148,8 @@ class LowWaterMarks:
             self._of(storage_id).late.setdefault(row, set()).update(some)
 
     def miss_late(self, queue: Queue, row: int, gone: Sequence[int]) -> None:
-        """These were looked up and do not exist. Addresses not found for LATE_KEPT_MS are no longer looked up.
+        """Records late addresses that were looked up and do not exist. Addresses not found for LATE_KEPT_MS are no
+        longer looked up.
 
         The whole gap between the remaining ones is deleted, so that one tombstone replaces all earlier ones there. Its
         timestamp spares whatever was recorded too recently to be known here."""

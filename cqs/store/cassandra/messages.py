@@ -41,7 +41,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Messages:
-    """Belongs to one event loop."""
+    """Inserts, deletes and reads messages and their confirmations, by address. Belongs to one event loop."""
 
     def __init__(self, session: Session, partitions: WriteBatcher, marks: LowWaterMarks, clock: Clock) -> None:
         self._session = session
@@ -52,8 +52,9 @@ class Messages:
         self.damage = Damage()
 
     async def append(self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0) -> None:
-        """Durable when it returns. `confirmed_s`: how many seconds to keep the proof that these were stored; 0 = write
-        none. Messages that have become late on the way, as when this process was paused, are recorded as such too."""
+        """Stores the messages, and returns once that is durable. `confirmed_s`: how many seconds to keep the proof that
+        these were stored; 0 writes none. Messages that have become late on the way, as when this process was paused,
+        are recorded as such too."""
         addresses, began_ms = [message.address for message in messages], self._clock.now_ms()
         await self._marks.expect_late(storage_id, addresses)
         now_ms = self._clock.now_ms()
@@ -74,7 +75,8 @@ class Messages:
                 await self._marks.expect_late(storage_id, addresses)
 
     async def delete(self, storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> None:
-        """Durable when it returns. `is_rollback`: as if they had never been stored, even if they arrive later."""
+        """Deletes the messages, and returns once that is durable. `is_rollback`: as if they had never been stored, even
+        if they arrive later."""
         stamp_min = (self._clock.now_ms() - DELETE_AGE_MS_MAX) * 1_000
         writes: dict[int, list[Write]] = {}
         for row, some in by_row(addresses).items():
@@ -87,7 +89,7 @@ class Messages:
         await self._write(storage_id, writes, {})
 
     async def confirm(self, storage_id: int, addresses: Sequence[int], kept_s: int) -> None:
-        """Durable when it returns; has no effect on a message that was deleted as if it had never been stored."""
+        """Durably records that the messages were stored. It has no effect on one that was deleted as a rollback."""
         writes = {
             row: [
                 Write(
@@ -106,20 +108,21 @@ class Messages:
         await (lanes[0] if len(lanes) == 1 else together(lanes))
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
-        """The messages that exist, in the requested order."""
+        """Returns the messages that exist, in the requested order."""
         found = await self._bodies.read(storage_id, addresses, profile)
         messages = {address: _decode(storage_id, address, columns, self.damage) for address, columns in found.items()}
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
     async def existing(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
+        """Returns the addresses whose messages exist, without reading their bodies."""
         return set(await self._at(cql.FIND_STORED, storage_id, addresses))
 
     async def confirmed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        """Which of them have been stored, even if they have been deleted since."""
+        """Returns the addresses whose messages are confirmed as stored, even if they have been deleted since."""
         return set(await self._at(cql.FIND_CONFIRMATIONS, storage_id, addresses))
 
     async def describe(self, storage_id: int, addresses: Sequence[int]) -> list[Stored]:
-        """Those that exist, in the requested order, without contents and leases."""
+        """Returns the messages that exist, in the requested order, without contents and leases."""
         found = await self._at(cql.FIND_STORED, storage_id, addresses)
         return [to_stored(address, found[address]) for address in addresses if address in found]
 
@@ -144,6 +147,7 @@ class Messages:
 
 
 def to_stored(address: int, columns: Row) -> Stored:
+    """Builds a `Stored` without a lease from the columns of FIND_STORED or SCAN_MESSAGES."""
     _, _, sent_ms, visible_ms, group, sequence = columns
     sent_ms = ids.ms_of(address) if sent_ms is None else sent_ms
     return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)

@@ -10,8 +10,8 @@ from cqs.util.net import with_port
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """`datacenter`: the one whose replicas answer (LOCAL_QUORUM); "" = that of the first contact point that answers,
-    or else the only one that has replicas."""
+    """Holds the addresses, credentials and timeouts for a Cassandra ring. `datacenter`: the one whose replicas answer
+    (LOCAL_QUORUM); "" = that of the first contact point that answers, or else the only one that has replicas."""
 
     hosts: tuple[str, ...] = ("127.0.0.1",)
     port: int = 9042
@@ -33,10 +33,10 @@ class Options:
 
     @property
     def place(self) -> str:
-        """For error texts."""
+        """The hosts with their ports, for error texts."""
         return ", ".join(with_port(host, self.port) for host in self.hosts)
 
     @property
     def place_asked(self) -> str:
-        """Likewise, with the data centre to which requests are limited."""
+        """The hosts and the data centre to which requests are limited, for error texts."""
         return f"{self.place}, data centre {self.datacenter}" if self.datacenter else self.place

@@ -36,10 +36,10 @@ _REPLICATION = "SELECT replication FROM system_schema.keyspaces WHERE keyspace_n
 
 @dataclass(frozen=True, slots=True)
 class NodeProbe:
-    """One node. `problem`: why it did not answer, "" = it did. `datacenter` is known in both cases, from other nodes;
-    the rest only if it answered. `sync`, `paxos`: commitlog_sync and paxos_variant, "" = unknown, for the reason in
-    `unread`. `ahead_ms`: its clock relative to ours. `tombstones_max`: it logs a warning when it writes a partition
-    with more; 0 = never."""
+    """Holds what a probe found out about one node. `problem`: why it did not answer, "" if it did. `datacenter` is
+    known in both cases, from other nodes; the rest only if it answered. `sync`, `paxos`: commitlog_sync and
+    paxos_variant, "" = unknown, for the reason in `unread`. `ahead_ms`: its clock relative to ours. `tombstones_max`:
+    it logs a warning when it writes a partition with more; 0 = never."""
 
     address: str
     problem: str = ""
@@ -54,11 +54,11 @@ class NodeProbe:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """`replication`: of the keyspace, as Cassandra reports it; None when there is no such keyspace. `schema_problem`:
-    why a server would not start on it, "" = it would. `unread`: why the schema can't be read, so that its state is
-    unknown; "" = it can. `outstanding`: the statements that `cqs schema apply` would run, if the version is right.
-    `has_topics`: False if their table is missing, which is not among those. `repair`: None without a usable
-    schema."""
+    """Holds what a probe found out about a ring and its keyspace. `replication`: of the keyspace, as Cassandra reports
+    it; None when there is no such keyspace. `schema_problem`: why a server would not start on it, "" if it would.
+    `unread`: why the schema can't be read, so that its state is unknown; "" if it can. `outstanding`: the statements
+    that `cqs schema apply` would run, if the version is right. `has_topics`: False if their table is missing, which is
+    not among those. `repair`: None without a usable schema."""
 
     nodes: list[NodeProbe]
     replication: Mapping[str, str] | None
@@ -96,8 +96,8 @@ async def look(options: Options, clock: Clock) -> ProbeResult:
 async def read_definitions(
     options: Options, clock: Clock, mark: ServedMark
 ) -> tuple[list[Queue], Identities, list[Topic], ServerList | None]:
-    """Queues, identities, topics and the list of cache servers, without opening the store, which would write. Raises
-    StoreUnavailable."""
+    """Reads queues, identities, topics and the list of cache servers, without opening the store, which would write.
+    Raises StoreUnavailable."""
     session = Session(options)
     await session.connect()
     try:
@@ -118,7 +118,7 @@ async def read_definitions(
 
 
 async def read_topics(options: Options) -> list[Topic]:
-    """Of a keyspace that has their table. Raises StoreUnavailable."""
+    """Reads the topics of a keyspace that has their table. Raises StoreUnavailable."""
     session = Session(options)
     await session.connect()
     try:
@@ -155,5 +155,5 @@ def _add_settings(node: NodeProbe, answer: list[Row] | Exception) -> NodeProbe:
 
 
 def _ms_of(moment: datetime) -> float:
-    """The driver's datetime, which is UTC without a time zone."""
+    """Converts to milliseconds the driver's datetime, which is UTC without a time zone."""
     return moment.replace(tzinfo=UTC).timestamp() * 1_000

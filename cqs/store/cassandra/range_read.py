@@ -28,9 +28,9 @@ _AHEAD_MS = 3_600_000
 
 
 class RangeRead:
-    """One walk along one row. The statement's values are queue_id, row, the place after which to start, the `at` to
-    stop before, and a limit; its first two columns are the place. `find_end(at)` tells how far a read from
-    there may go."""
+    """Walks along one row, in steps that are narrow enough for its tombstones. The statement's values are queue_id,
+    row, the place after which to start, the `at` to stop before, and a limit; its first two columns are the place.
+    `find_end(at)` tells how far a read from there may go."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class RangeRead:
         return self._end_at if self.is_over else self._after[0]
 
     async def next(self, limit: int) -> list[Row]:
-        """Up to `limit` rows, in order; fewer does not mean that there are no more: see `is_over`. Raises
+        """Returns up to `limit` rows, in order; fewer does not mean that there are no more: see `is_over`. Raises
         StoreUnavailable when not even the narrowest range can be read."""
         start_at = self._after[0]
         end_at = min(self._end_at, await self._find_end(start_at + 1)) if self._find_end else self._end_at

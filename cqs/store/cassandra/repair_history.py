@@ -70,7 +70,7 @@ class _Repair(NamedTuple):
 
 
 async def ask_one_replica(link: ClusterConnection, cql: str, values: Sequence[object]) -> list[Row]:
-    """An `Ask`, once it has its link. Uses no thread, so a silent Cassandra does not delay the end of the process."""
+    """Runs a query at consistency ONE. Uses no thread, so a silent Cassandra does not delay the end of the process."""
     waiter: asyncio.Future[list[Row]] = asyncio.get_running_loop().create_future()
     session, tell = link._opened(), link._reactor.tell
     try:
@@ -82,7 +82,8 @@ async def ask_one_replica(link: ClusterConnection, cql: str, values: Sequence[ob
 
 
 async def read_status(ask: Ask, keyspace: str, now_ms: int) -> RepairStatus:
-    """Changes nothing. If Cassandra fails or refuses, the status has that as its problem."""
+    """Finds the keyspace's last complete repair. Changes nothing. If Cassandra fails or refuses, the status has that as
+    its problem."""
     try:
         return await _read_status(ask, keyspace, now_ms)
     except StoreUnavailable as error:
@@ -108,7 +109,7 @@ async def _read_status(ask: Ask, keyspace: str, now_ms: int) -> RepairStatus:
 
 
 class _History:
-    """One reading. Tables that were repaired together share their commands, which are read once."""
+    """Reads the repair records once. Tables that were repaired together share their commands, which are read once."""
 
     def __init__(self, ask: Ask, keyspace: str, datacenters: Set[str], created_ms: int | None, now_ms: int) -> None:
         self._ask, self._keyspace, self._datacenters = ask, keyspace, datacenters
@@ -151,7 +152,7 @@ class _History:
 
 
 def _is_full(options: Mapping[str, str], datacenters: Set[str]) -> bool:
-    """Whether a command with these options compares all data of all replicas."""
+    """Returns whether a command with these options compares all data of all replicas."""
     chosen = options.get("dataCenters")
     return (
         options.get("incremental") == "false"
@@ -162,7 +163,8 @@ def _is_full(options: Mapping[str, str], datacenters: Set[str]) -> bool:
 
 
 def _parse_range(text: str) -> Iterator[Span]:
-    """A range that wraps around the ring is two spans. A command in which all failed has the range ""."""
+    """Yields the spans of a token range. A range that wraps around the ring is two spans. A command in which all failed
+    has the range ""."""
     if found := _RANGE.fullmatch(text):
         low, high = int(found[1]), int(found[2])
         if low >= high:
@@ -172,7 +174,7 @@ def _parse_range(text: str) -> Iterator[Span]:
 
 
 def _find_cover_ms(repairs: Sequence[_Repair]) -> int | None:
-    """The latest time since which the repairs cover the ring; None = they don't."""
+    """Returns the latest time since which the repairs cover the ring; None if they don't."""
     spans = sorted((span, repair.started_ms) for repair in repairs for span in repair.spans)
 
     def is_covered(since_ms: int) -> bool:

@@ -29,7 +29,8 @@ class _Reading(msgspec.Struct, frozen=True):
 
 
 class RepairWatch:
-    """Belongs to one event loop. `read`: reads the records, at the given time (ms)."""
+    """Keeps the status of the last repair current, and shares it through a checkpoint. Belongs to one event loop.
+    `read`: reads the records, at the given time (ms)."""
 
     def __init__(self, store: Store, clock: Clock, read: Callable[[int], Awaitable[RepairStatus]]) -> None:
         self._store, self._clock, self._read = store, clock, read
@@ -37,18 +38,19 @@ class RepairWatch:
 
     @property
     def status(self) -> RepairStatus:
-        """Queries nobody. A reading that is not renewed turns unknown."""
+        """The status as last read. Queries nobody. A reading that is not renewed turns unknown."""
         return self._last.status if abs(self._clock.now_ms() - self._last.read_ms) < STALE_MS else _UNREAD
 
     async def run(self, datacenter: str) -> None:
-        """Until it is cancelled."""
+        """Refreshes the status every LOOK_S, until it is cancelled."""
         while True:
             with suppress(StoreUnavailable, OutcomeUnknown):
                 await self.refresh(datacenter)
             await self._clock.sleep(LOOK_S)
 
     async def refresh(self, datacenter: str) -> None:
-        """Raises StoreUnavailable, OutcomeUnknown."""
+        """Loads the shared status, and renews it if it is old and no other node does. Raises StoreUnavailable,
+        OutcomeUnknown."""
         name, now_ms = f"repairs of {datacenter}", self._clock.now_ms()
         stored = await self._store.read_checkpoint(name)
         try:

@@ -32,7 +32,8 @@ RESCANS_MAX = 300
 
 
 class Rescans:
-    """A node's schedule, which serves all queues. Belongs to one event loop."""
+    """Schedules, for all queues, the ranges to read again after a host's return or a repair. Belongs to one event
+    loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -56,7 +57,8 @@ class Rescans:
             self._observe_repair(report.repair, slot_ms)
 
     def list_due(self, created_ms: int, last_ms: int, now_ms: int) -> list[tuple[int, int]]:
-        """The ranges of `at` that became due between the two times, for a queue that was created at `created_ms`."""
+        """Returns the ranges of `at` that became due between the two times, for a queue that was created at
+        `created_ms`."""
         ranges = []
         for (due_ms, end_ms), start_ms in self._starts_ms.items():
             start_at = at_of_ms(max(start_ms, max(created_ms, due_ms - TTL_S_MAX * 1_000) - TRAIL_MS))
@@ -67,8 +69,8 @@ class Rescans:
         return ranges
 
     def _observe_hosts(self, hosts: Sequence[StoreHost], slot_ms: int) -> None:
-        """The state of another data centre's host is unknown until it changes. So one that turns from unknown to up
-        has been away since before this node started."""
+        """Schedules rescans for the hosts that have returned. The state of another data centre's host is unknown until
+        it changes. So one that turns from unknown to up has been away since before this node started."""
         states = {}
         for host in hosts:
             was_up, since_ms = self._states.get(host.address, (host.is_up, 0))

@@ -51,7 +51,8 @@ _ADDRESS = attrgetter("address")
 
 @dataclass(slots=True)
 class _RowCursor:
-    """All of the row's messages below the address `read_to` have been read; `unused` have not been passed on yet."""
+    """Tracks a scan's position in one row. All of the row's messages below the address `read_to` have been read;
+    `unused` have not been passed on yet."""
 
     pages: AsyncIterator[tuple[list[Stored], int]]
     read_to: int
@@ -71,7 +72,7 @@ class _RowCursor:
 
 @dataclass(slots=True)
 class _Head:
-    """Below the address `end`, a row holds at most these messages and late arrivals."""
+    """Remembers how a row begins. Below the address `end`, a row holds at most these messages and late arrivals."""
 
     addresses: list[int]
     end: int
@@ -79,7 +80,8 @@ class _Head:
 
 @dataclass(eq=False)
 class Scanner:
-    """With a `start` of 0, rows are read from their low-water marks. Methods raise StoreUnavailable."""
+    """Reads a queue's messages in address order, without their contents. With a `start` of 0, rows are read from their
+    low-water marks. Methods raise StoreUnavailable."""
 
     session: Session
     messages: Messages
@@ -95,8 +97,9 @@ class Scanner:
         self._reads = asyncio.Semaphore(SCAN_AT_ONCE)
 
     async def read_head(self, queue: Queue, row: int, limit: int, start: int) -> list[Stored]:
-        """Without a cache every receive reads heads, and a message that stays holds its row's mark back. So messages
-        that lie among many tombstones are remembered, and looked up by address the next time."""
+        """Returns the oldest messages of one row. Without a cache every receive reads heads, and a message that stays
+        holds its row's mark back. So messages that lie among many tombstones are remembered, and looked up by address
+        the next time."""
         await self.marks.load(queue)
         key, settled = (queue.storage_id, row, start), ids.pack(self.marks.limit(), 0)
         head = self._heads.get(key) or _Head([], start)
@@ -119,19 +122,20 @@ class Scanner:
         return found[:limit]
 
     async def list_occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Those of the rows that may hold messages; in the worst case all."""
+        """Returns those of the rows that may hold messages; in the worst case all."""
         await self.marks.load(queue)
         return sorted(await self._find_beginnings(queue, rows, 0)) if rows else []
 
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
-        """Pages of at most SCAN_PAGE messages, none of them empty."""
+        """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them
+        empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
         async for page in _merge(await self._open_rows(queue, start, end), end, self._reads):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
-        """As `scan`, in the ranges that deep_scan.py chooses."""
+        """Yields pages as `scan` does, from the ranges that deep_scan.py chooses."""
         plan, end_at = await self.deep.plan(queue, is_incremental=is_incremental), ids.key_of(end - 1) + 1
         cursors, firsts = list[_RowCursor](), defaultdict[int, list[int]](list)
         for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items():
@@ -154,7 +158,7 @@ class Scanner:
             await self.deep.finish(queue, plan, ids.key_of(end), dict(found), firsts)
 
     async def _narrow_plan(self, queue: Queue, plan: Plan, end_at: int) -> dict[int, list[Range]]:
-        """By row, the ranges of the plan that may hold messages, and of late arrivals unless it looks back."""
+        """Returns, by row, the ranges of the plan that may hold messages, and of late arrivals unless it looks back."""
         ranges = {row: list(plan.rows.get(row, ())) for row in range(self.rows)}
         for address in await self.marks.list_late(queue) if plan.is_busy or plan.skipped else ():
             ranges.setdefault(ids.row_of(address), []).append((ids.key_of(address), ids.key_of(address) + 1))
@@ -176,9 +180,10 @@ class Scanner:
                 yield page, min(read_to, end) if high < ranges[-1][1] else read_to
 
     async def find_oldest(self, queue: Queue, start: int) -> int:
-        """The lowest address in any shard, from `start` on or among the late arrivals; ids.END = there is none. It does
-        not go by the marks, which pass over expired messages, but by what deep scans have found. Nor does it read the
-        rows while a message is at `start`, since the tombstones behind that grow for as long as it stays."""
+        """Returns the lowest address in any shard, from `start` on or among the late arrivals; ids.END if there is
+        none. It does not go by the marks, which pass over expired messages, but by what deep scans have found. Nor does
+        it read the rows while a message is at `start`, since the tombstones behind that grow for as long as it
+        stays."""
         shards, oldest = queue.list_shards(), ids.END
         for shard in shards:
             late = set(await self.marks.list_late(shard))
@@ -194,7 +199,7 @@ class Scanner:
         return oldest
 
     async def _find_first(self, queue: Queue, start: int, end: int) -> int:
-        """The lowest address from `start` on, or `end` if that is lower."""
+        """Returns the lowest address from `start` on, or `end` if that is lower."""
         find_end, low = partial(self.tombstones.find_end, queue.storage_id), ids.key_of(start)
         floors = await self.deep.find_floors(queue) if await find_end(low) < END_AT else {}
         low = max(low, min(floors.values(), default=0))
@@ -216,8 +221,8 @@ class Scanner:
         return [_RowCursor(self._read_row(queue, row, start, end=end), first) for row, first in found.items()]
 
     async def _find_beginnings(self, queue: Queue, rows: Sequence[int], start: int) -> dict[int, int]:
-        """For each row that may hold messages, an address that none of them is below. With more tombstones than one
-        read may pass, that is all rows: reading them one by one moves their marks."""
+        """Returns, for each row that may hold messages, an address that none of them is below. With more tombstones
+        than one read may pass, that is all rows: reading them one by one moves their marks."""
         firsts = {row: ids.key_of(start) if start else self.marks.floor(queue, row) for row in rows}
         start_at = min(firsts.values())
         if await self.tombstones.find_end(queue.storage_id, start_at) == END_AT:
@@ -226,7 +231,7 @@ class Scanner:
         return {row: ids.pack(at, 0) for row, at in firsts.items()} | late
 
     async def _find_firsts(self, queue: Queue, rows: Sequence[int], start_at: int, end_at: int) -> dict[int, int]:
-        """For each row that may hold messages in the range, an `at` that none of those is below."""
+        """Returns, for each row that may hold messages in the range, an `at` that none of those is below."""
 
         async def find(part: Sequence[int]) -> dict[int, int]:
             values = (queue.storage_id, list(part), start_at, end_at)
@@ -241,8 +246,8 @@ class Scanner:
     async def _read_row(
         self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX, end: int = ids.END
     ) -> AsyncIterator[tuple[list[Stored], int]]:
-        """Pages, each with the address below which the row has been read; any may be empty. A read from
-        the mark goes on beyond `end`, since it moves the mark to the first message that it finds."""
+        """Yields pages, each with the address below which the row has been read; any may be empty. A read from the mark
+        goes on beyond `end`, since it moves the mark to the first message that it finds."""
         start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
         end_at = ids.key_of((end if start else ids.END) - 1) + 1
         is_at_mark = not start
@@ -280,15 +285,15 @@ class Scanner:
             yield page, ids.END if walk.is_over else page[-1].address + 1 if page else ids.pack(walk.read_to, 0)
 
     async def _find_survivors(self, queue: Queue, row: int, floor_at: int) -> Survivors | None:
-        """The row's list, if it spares a read from the floor many tombstones. A read of all data centres uses none,
-        since a list knows only of this one's messages."""
+        """Returns the row's list, if it spares a read from the floor many tombstones. A read of all data centres uses
+        none, since a list knows only of this one's messages."""
         if self.profile != PLAIN or await self.tombstones.find_end(queue.storage_id, floor_at) == END_AT:
             return None
         survivors = await read_survivors(self.session, queue.storage_id, row)
         return survivors if survivors and survivors.end_at > floor_at else None
 
     async def _look_up(self, queue: Queue, addresses: list[int], end: int) -> AsyncIterator[tuple[list[Stored], int]]:
-        """Pages as of `_read_row`, for a row that has no other messages below `end`."""
+        """Yields pages as of `_read_row`, for a row that has no other messages below `end`."""
         for part in cql.split_keys(addresses):
             yield await self.messages.describe(queue.storage_id, part), part[-1] + 1
         yield [], end
@@ -301,7 +306,7 @@ class Scanner:
 
 
 def _list_outside(addresses: list[int], ranges: list[Range]) -> list[int]:
-    """The addresses that lie in none of these merged ranges."""
+    """Returns the addresses that lie in none of these merged ranges."""
     bounds = [at for one in ranges for at in one]
     return [address for address in addresses if bisect_right(bounds, ids.key_of(address)) % 2 == 0]
 

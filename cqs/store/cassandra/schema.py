@@ -51,7 +51,7 @@ _CHANGED_GRACES = {
 
 
 class Outcome(StrEnum):
-    """What `apply` did."""
+    """Says what `apply` did."""
 
     CREATED = "created"
     UPDATED = "updated"
@@ -59,19 +59,20 @@ class Outcome(StrEnum):
 
 
 class WrongSchema(StoreUnavailable):
-    """Cassandra answers, but the keyspace has no schema or one of another version. The text says what to do."""
+    """Raised when Cassandra answers, but the keyspace has no schema or one of another version. The text says what to
+    do."""
 
 
 def table_statements() -> list[str]:
-    """The statements of schema.cql, in order, each with the option that all tables share."""
+    """Returns the statements of schema.cql, in order, each with the option that all tables share."""
     text = resources.files("cqs.store.cassandra").joinpath("schema.cql").read_text()
     found = [statement.strip() for statement in _COMMENT.sub("", text).split(";") if statement.strip()]
     return [f"{one} {'AND' if ') WITH ' in one else 'WITH'} {_SPECULATION}" for one in found]
 
 
 def outstanding(graces: Mapping[str, int]) -> list[str]:
-    """The statements that a keyspace lacks which an earlier version made. `graces`: gc_grace_seconds of its tables, by
-    name."""
+    """Returns the statements that a keyspace lacks which an earlier version made. `graces`: gc_grace_seconds of its
+    tables, by name."""
     missing = [text for text in table_statements() if _table_of(text) not in graces]
     changed = [
         _SET_GRACE.format(table, now)
@@ -82,7 +83,8 @@ def outstanding(graces: Mapping[str, int]) -> list[str]:
 
 
 async def outstanding_speculation(link: ClusterConnection, options: Options) -> list[str]:
-    """The statements for tables that still have Cassandra's default speculative_retry. Raises StoreUnavailable."""
+    """Returns the statements for tables that still have Cassandra's default speculative_retry. Raises
+    StoreUnavailable."""
     found = {table: policy for table, policy in await link.ask(_SPECULATIONS, (options.keyspace,))}
     tables = map(_table_of, table_statements())
     return [f"ALTER TABLE {table} WITH {_SPECULATION}" for table in tables if found.get(table) == "99p"]
@@ -116,7 +118,7 @@ async def apply(options: Options, replicas: dict[str, int], grace_s: int | None 
 
 
 async def read_version(options: Options) -> str | None:
-    """None = there is no schema. Raises StoreUnavailable."""
+    """Returns the keyspace's schema version, or None if it has no schema. Raises StoreUnavailable."""
     link = ClusterConnection(options)
     await link.connect()
     try:
@@ -136,12 +138,13 @@ async def _update(link: ClusterConnection, options: Options, statements: list[st
 
 
 async def graces_of(link: ClusterConnection, options: Options) -> dict[str, int]:
-    """gc_grace_seconds of the keyspace's tables, by name; {} = there is no keyspace. Raises StoreUnavailable."""
+    """Returns gc_grace_seconds of the keyspace's tables, by name; {} if there is no keyspace. Raises
+    StoreUnavailable."""
     return {name: grace for name, grace in await link.ask(_GRACES, (options.keyspace,))}
 
 
 async def secret(link: ClusterConnection, options: Options) -> bytes:
-    """The cluster's secret. Raises StoreUnavailable."""
+    """Returns the cluster's secret. Raises StoreUnavailable."""
     rows = whole(await link.ask(f'SELECT value FROM "{options.keyspace}".meta WHERE name = %s', (_SECRET_NAME,)))
     if not rows:
         raise StoreUnavailable(f"Keyspace {options.keyspace} at {options.place} has no secret: run `cqs schema apply`.")
@@ -149,13 +152,13 @@ async def secret(link: ClusterConnection, options: Options) -> bytes:
 
 
 async def datacenters(link: ClusterConnection, options: Options) -> list[str]:
-    """The data centres that hold replicas of the keyspace. Raises StoreUnavailable."""
+    """Returns the data centres that hold replicas of the keyspace. Raises StoreUnavailable."""
     found = await _replication(link, options)
     return sorted(key for key in found if key not in ("class", "replication_factor"))
 
 
 async def _replication(link: ClusterConnection, options: Options) -> dict[str, str]:
-    """As Cassandra reports it; {} when there is no such keyspace."""
+    """Returns the keyspace's replication as Cassandra reports it; {} when there is no such keyspace."""
     rows = await link.ask(
         "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = %s", (options.keyspace,)
     )
@@ -180,7 +183,7 @@ async def check(link: ClusterConnection, options: Options) -> None:
 
 
 async def raise_version(session: Session, version: int) -> None:
-    """Raises StoreUnavailable, OutcomeUnknown."""
+    """Sets the keyspace's schema version, unless it is that high already. Raises StoreUnavailable, OutcomeUnknown."""
 
     async def read() -> int:
         return int(whole(await session.read(READ_META, (_VERSION_NAME,)))[0][0])
@@ -203,7 +206,7 @@ def _check(found: str, options: Options) -> None:
 
 
 async def _version(link: ClusterConnection, options: Options, graces: Mapping[str, int]) -> str | None:
-    """None when the keyspace, or the table with the version, does not exist."""
+    """Returns the schema version, or None if the keyspace or the table with the version does not exist."""
     if "meta" not in graces:
         return None
     rows = whole(await link.ask(f'SELECT value FROM "{options.keyspace}".meta WHERE name = %s', (_VERSION_NAME,)))

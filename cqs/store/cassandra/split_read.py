@@ -25,8 +25,8 @@ async def read_range(
     high: _Bound,
     split: Callable[[_Bound, _Bound], list[_Bound]],
 ) -> list[Row]:
-    """The rows in order; not atomic. `read` includes one of its two bounds. Raises StoreUnavailable, also if a part
-    times out: then the range was not to blame."""
+    """Returns the rows in order; not atomic. `read` includes one of its two bounds. Raises StoreUnavailable, also if a
+    part times out: then the range was not to blame."""
     rows: list[Row] = []
     pending = [(low, high)]
     while pending:
@@ -42,7 +42,7 @@ async def read_range(
 
 
 def split_names(low: str, high: str) -> list[str]:
-    """The shortest texts between the two that differ from the start of `low` in their last character."""
+    """Returns the shortest texts between the two that differ from the start of `low` in their last character."""
     for length in range(len(low) + 1):
         if bounds := [low[:length] + last for last in _PRINTABLE if low < low[:length] + last < high]:
             return bounds

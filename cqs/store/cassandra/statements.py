@@ -30,7 +30,8 @@ _TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (\w+)\b(?!\.)")
 
 
 class Kind(Enum):
-    """READ and WRITE may be repeated freely; DECIDE is a conditional write, which may not."""
+    """Says what a statement does, and so whether it can be retried. READ and WRITE may be repeated freely; DECIDE is a
+    conditional write, which may not."""
 
     READ = "read"
     WRITE = "write"
@@ -39,7 +40,8 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Statement:
-    """Compared by identity: two with the same text may belong to different sets below."""
+    """Holds a CQL text and its kind. Statements are compared by identity: two with the same text may belong to
+    different sets below."""
 
     cql: str
     kind: Kind
@@ -311,12 +313,13 @@ ALL = tuple(one for one in _EVERY if one not in TOPICS)
 
 
 def qualified(cql: str, keyspace: str) -> str:
-    """With the keyspace before each table that has none: Cassandra warns of prepared statements that depend on USE."""
+    """Returns the CQL with the keyspace before each table that has none: Cassandra warns of prepared statements that
+    depend on USE."""
     return _TABLE.sub(rf'\1 "{keyspace}".\2', cql)
 
 
 def split_keys(keys: Sequence[_Key], count_max: int = CLUSTERING_KEYS_MAX) -> list[list[_Key]]:
-    """The keys in order, in lists that each fit into one IN."""
+    """Returns the keys in order, in lists that each fit into one IN."""
     return [list(keys[start : start + count_max]) for start in range(0, len(keys), count_max)]
 
 
@@ -325,25 +328,26 @@ Named = dict[str, Any]
 
 
 def whole(rows: Iterable[Row]) -> list[Row]:
-    """The rows without missing cells. A row's cells end one by one (by TTL, by writes with equal timestamps and unequal
-    TTLs, or were never all there: an UPDATE after a DELETE), and its key may outlive them: such a row is gone."""
+    """Returns the rows without missing cells. A row's cells end one by one (by TTL, by writes with equal timestamps and
+    unequal TTLs, or were never all there: an UPDATE after a DELETE), and its key may outlive them: such a row is
+    gone."""
     return [row for row in rows if None not in row]
 
 
 def count_bytes(values: Iterable[object]) -> int:
-    """The size of the blobs among a row's or a statement's values."""
+    """Returns the size of the blobs among a row's or a statement's values."""
     return sum([len(value) for value in values if type(value) is bytes])
 
 
 class Write(NamedTuple):
-    """A statement and its values."""
+    """Holds a statement and its values."""
 
     statement: Statement
     values: Sequence[object]
 
 
 class Decision(NamedTuple):
-    """The result of a conditional write. `found`: the rows that conflicted, by column."""
+    """Holds the result of a conditional write. `found`: the rows that conflicted, by column."""
 
     is_applied: bool
     found: list[Named]

@@ -45,7 +45,7 @@ _IN_PART = "The first step of this write was done, but the rest was not confirme
 
 
 class CassandraStore:
-    """A `Store` in a keyspace. Belongs to one event loop; can be opened once."""
+    """Implements `Store` in a keyspace that many nodes share. Belongs to one event loop; can be opened once."""
 
     def __init__(
         self, options: Options, clock: Clock, require: Callable[[Feature], Awaitable[None]] = require_nothing
@@ -72,8 +72,8 @@ class CassandraStore:
         self._catalog = Catalog(self.session, clock)
         self._tasks = MoveTasks(self.session)
         self._topics = Topics(self.session, options)
-        self._sweeping = GarbageCollector(self.session, self.messages, clock, options.rows)
-        self._keeping: asyncio.Task[None] | None = None
+        self._garbage = GarbageCollector(self.session, self.messages, clock, options.rows)
+        self._lease_cache_task: asyncio.Task[None] | None = None
 
     datacenters: Sequence[str] = ()
     """The data centres with replicas, once the store is open."""
@@ -93,25 +93,25 @@ class CassandraStore:
             await self.session.prepare()
             self._secret = await schema.secret(self.session, self._options)
             self.datacenters = await schema.datacenters(self.session, self._options)
-            self._sweeping.has_remote_senders = len(self.datacenters) > 1
+            self._garbage.has_remote_senders = len(self.datacenters) > 1
             with suppress(StoreUnavailable):  # The next start does it, or the TTL.
-                await self._sweeping.adopt(self._catalog.storage_ids)
+                await self._garbage.adopt(self._catalog.storage_ids)
         except BaseException:
             await self.session.close()
             raise
-        self._keeping = asyncio.create_task(self.keeper.run())
+        self._lease_cache_task = asyncio.create_task(self.keeper.run())
         self._is_open = True
 
     async def close(self) -> None:
         if not self._is_open:
             return
         self._is_open = False
-        if self._keeping is not None:
-            self._keeping.cancel()
+        if self._lease_cache_task is not None:
+            self._lease_cache_task.cancel()
         await self._soon.close()
         await self.keeper.settle(is_end=True)
         await self._claims.close()
-        await self._sweeping.stop()
+        await self._garbage.stop()
         await self.partitions.rest()
         await self.marks.rest()
         await self.session.close()
@@ -120,14 +120,14 @@ class CassandraStore:
         return ClockState(0)
 
     async def save_clock(self, state: ClockState) -> None:
-        """Cassandra has a clock of its own."""
+        """Does nothing, since Cassandra has a clock of its own."""
 
     async def list_nonempty(self) -> None:
         return None
 
     async def highest_address(self) -> int:
-        """Higher than what other nodes may have created so far. Their addresses have other incarnations, so only the
-        order matters."""
+        """Returns an address higher than what other nodes may have created so far. Their addresses have other
+        incarnations, so only the order matters."""
         self._check_open()
         return ids.pack(at_of_ms(self._clock.now_ms() + 1), 0) - 1
 
@@ -214,13 +214,13 @@ class CassandraStore:
         return self._leases.join(queue, pages) if has_leases else pages
 
     def deep_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
-        """Like `scan` without leases, for sweeps: when repeated, it also finds what marks hide, such as messages that
-        another data centre replicated late; the later they came, the longer that takes (deep_scan.py)."""
+        """Yields pages like `scan` without leases, for sweeps: when repeated, it also finds what marks hide, such as
+        messages that another data centre replicated late; the later they came, the longer that takes (deep_scan.py)."""
         self._check_open()
         return self.scanner.scan_deep(queue, end)
 
     def incremental_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
-        """A `deep_scan` that may leave out what this node's earlier ones have found."""
+        """Makes a `deep_scan` that may leave out what this node's earlier ones have found."""
         self._check_open()
         return self.scanner.scan_deep(queue, end, is_incremental=True)
 
@@ -240,7 +240,7 @@ class CassandraStore:
             self._soon.add(queue.storage_id, self._leases.stamped(leases))
 
     def take_lease_failures(self) -> int:
-        """How many leases of `lease_soon` could not be written since the last call."""
+        """Returns how many leases of `lease_soon` could not be written since the last call."""
         count, self._soon.failures = self._soon.failures, 0
         return count
 
@@ -285,14 +285,14 @@ class CassandraStore:
         replaced = await self._catalog.save(queue)
         if replaced is not None and replaced.generation != queue.generation:
             for shard in replaced.list_shards():
-                await self._sweeping.sweep(shard.storage_id)
+                await self._garbage.sweep(shard.storage_id)
         return replaced is not None
 
     async def drop(self, queue: Queue, now_ms: int) -> bool:
         self._check_open()
         dropped = await self._catalog.drop(queue, now_ms)
         for shard in dropped.list_shards() if dropped else ():
-            await self._sweeping.sweep(shard.storage_id, is_queue_gone=True)
+            await self._garbage.sweep(shard.storage_id, is_queue_gone=True)
         return dropped is not None
 
     async def dropped_ms(self, key: QueueName) -> int:
@@ -331,7 +331,7 @@ class CassandraStore:
         self._check_open()
         is_replaced = await self._topics.replace(old, new)
         if is_replaced and new is None and old is not None and old.is_fifo:
-            await self._sweeping.sweep(old.storage_id, is_queue_gone=True)  # Its last sequence has no TTL.
+            await self._garbage.sweep(old.storage_id, is_queue_gone=True)  # Its last sequence has no TTL.
         return is_replaced
 
     async def keep_signing_key(self, offered: str) -> str:
@@ -344,7 +344,7 @@ class CassandraStore:
 
     async def swept(self) -> None:
         """Returns when no background work is left."""
-        await self._sweeping.rest()
+        await self._garbage.rest()
         await self.marks.rest()
 
     def _check_open(self) -> None:

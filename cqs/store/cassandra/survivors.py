@@ -36,7 +36,7 @@ TTL_S = 14_400
 
 
 class Survivors(msgspec.Struct, frozen=True):
-    """A row's messages below `end_at`, in order. Stored as JSON."""
+    """Lists a row's messages below `end_at`, in order. Stored as JSON."""
 
     addresses: list[int]
     end_at: int
@@ -45,8 +45,8 @@ class Survivors(msgspec.Struct, frozen=True):
 async def choose_survivors(
     tombstones: Tombstones, storage_id: int, firsts: Sequence[int], read_to: int
 ) -> Survivors | None:
-    """A long list that is worth its lookups, if any. `firsts` are the row's first SURVIVORS_MAX + 1 messages, or
-    all those below the `at` `read_to`. Raises StoreUnavailable."""
+    """Returns a long list that is worth its lookups, if any. `firsts` are the row's first SURVIVORS_MAX + 1 messages,
+    or all those below the `at` `read_to`. Raises StoreUnavailable."""
     ats = [at for at in map(ids.key_of, firsts) if at < read_to] + [read_to]
     count = min(len(ats) - 1, SURVIVORS_MAX)
     while count:
@@ -65,7 +65,7 @@ async def save_survivors(session: Session, storage_id: int, row: int, survivors:
 
 
 async def read_survivors(session: Session, storage_id: int, row: int) -> Survivors | None:
-    """The row's list in this data centre; None if it has no valid one. Raises StoreUnavailable."""
+    """Returns the row's list in this data centre; None if it has no valid one. Raises StoreUnavailable."""
     key = _to_key(session, storage_id, row)
     marks = whole(await session.read(cql.READ_MARKS, (key, storage_id)))
     if not marks or not (lists := whole(await session.read(cql.READ_SURVIVORS, (key,)))):

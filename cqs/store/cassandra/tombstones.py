@@ -42,18 +42,18 @@ GRACE_KEPT_S = 600.0
 
 
 def choose_sample(addresses: Sequence[int], one_in: int) -> list[int]:
-    """The same choice on every node."""
+    """Returns about one in `one_in` of the addresses, the same ones on every node."""
     return [address for address in addresses if not crc32(address.to_bytes(16)) % one_in]
 
 
 class _Page(NamedTuple):
-    """The samples after `start_at`, in order: PAGE of them, or all."""
+    """Holds the samples after `start_at`, in order: PAGE of them, or all."""
 
     start_at: int
     samples: list[int]
 
     def find(self, start_at: int, count: int) -> int | None:
-        """The `count`th sample after `start_at`; END_AT = there are fewer, None = this page can't tell."""
+        """Returns the `count`th sample after `start_at`; END_AT if there are fewer, None if this page can't tell."""
         if start_at < self.start_at:
             return None
         index = bisect_right(self.samples, start_at) + count - 1
@@ -63,7 +63,7 @@ class _Page(NamedTuple):
 
 
 class Tombstones:
-    """Writes and reads the samples. Belongs to one event loop."""
+    """Stores a sample of deleted messages, and estimates from it how far a read may go. Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock, options: Options) -> None:
         self._session, self._clock, self._keyspace = session, clock, options.keyspace
@@ -81,8 +81,8 @@ class Tombstones:
         self._pages.pop(storage_id, None)
 
     async def find_end(self, storage_id: int, start_at: int, tombstones: int = PER_READ) -> int:
-        """The `at`, above `start_at`, by which a row has about so many tombstones; END_AT if it has fewer. Raises
-        StoreUnavailable."""
+        """Returns the `at`, above `start_at`, by which a row has about so many tombstones; END_AT if it has fewer.
+        Raises StoreUnavailable."""
         count = tombstones // PER_SAMPLE
         for page in self._pages.get(storage_id, ()):
             if end_at := page.find(start_at, count):

@@ -31,7 +31,7 @@ _SIGNING_KEY = "signing_key"
 
 
 class Topics:
-    """Belongs to one event loop."""
+    """Reads and changes topics, their subscriptions and the key that signs notifications. Belongs to one event loop."""
 
     def __init__(self, session: Session, options: Options) -> None:
         self._session = session
@@ -56,7 +56,7 @@ class Topics:
         return await read_range(read, "", AFTER_NAMES, split_names)
 
     async def read(self, key: TopicName) -> Topic | None:
-        """The rows come in pages, and the topic may change between two."""
+        """Returns the topic as of one version, or None. It reads again if the topic has changed between two pages."""
         await self._prepare()
         for _ in range(READS_MAX):
             topic = topic_rows.decode(await self._read_rows(key))
@@ -88,7 +88,8 @@ class Topics:
         return (await decide(self._session, writes, is_ours, needs_all=True))[0]
 
     async def _plan_deletion(self, new: Topic, subscription_id: str, deleted: list[str]) -> Write:
-        """The range is checked by a serial read, since this data centre may lack a change before the newest:
+        """Returns the write that deletes a subscription, if possible with the range between its neighbours. The range
+        is checked by a serial read, since this data centre may lack a change before the newest:
 
         other data centre   subscribes s: version 5 ┄┄ delayed ┄┄►      tags: version 6 ──► arrives
         this one            reads version 6 without s; its condition holds, and the range would take s

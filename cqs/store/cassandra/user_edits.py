@@ -33,7 +33,7 @@ _CREATION, _PASSWORD, _HASH, _WRITER = "creation", "password", "hash", "writer"
 
 
 class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The last change of one part of a user. A part is a field, or one of these:
+    """Holds the last change of one part of a user. A part is a field, or one of these:
 
     creation     the new user, in case the other data centre overwrites it with a deleted namesake
     password     points to `hash ID` by its id, so that renewing a hash competes with no new password
@@ -53,21 +53,21 @@ class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class UserRow(User, frozen=True, kw_only=True):
-    """A user as it was last written, with the ids of the edits that the writer knew."""
+    """Holds a user as it was last written, with the ids of the edits that the writer knew."""
 
     seen: frozenset[int] | None = None
 
 
 class StoredUser(NamedTuple):
-    """What is stored under one name. A deleted user may have left edits."""
+    """Holds what is stored under one name. A deleted user may have left edits."""
 
     user: User | None
     edits: Sequence[UserEdit]
 
 
 def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
-    """The user with the edits that its row has missed. If there are any, it gets a version and a session generation
-    that neither side had, which refuses changes in progress and ends all sessions.
+    """Returns the user with the edits that its row has missed. If there are any, it gets a version and a session
+    generation that neither side had, which refuses changes in progress and ends all sessions.
 
     Of two users with one name, the later creation wins. It gets the keys of both, so it is disabled if either is."""
     user = User(**{field: getattr(row, field) for field in User.__struct_fields__})
@@ -94,7 +94,7 @@ def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
 
 
 def plan_save(realm: str, datacenter: str, stored: StoredUser, user: User) -> list[Write]:
-    """The writes that put the user in place of the stored one."""
+    """Returns the writes that put the user in place of the stored one."""
     before = stored.user if stored.user and stored.user.user_id == user.user_id else None
     kept = stored.edits if before else ()
     new = [_build_edit(user, f"{_WRITER} {datacenter}"), *_list_edits(before, user, kept)]
@@ -111,7 +111,7 @@ def plan_save(realm: str, datacenter: str, stored: StoredUser, user: User) -> li
 
 
 def plan_drop(realm: str, edits: Iterable[UserEdit]) -> list[Write]:
-    """The writes that remove these edits."""
+    """Returns the writes that remove these edits."""
     return [Write(cql.DROP_IDENTITY, (realm, KIND, one.row_name)) for one in edits]
 
 

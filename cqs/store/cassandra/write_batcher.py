@@ -44,14 +44,14 @@ _TOO_SLOW = "Cassandra is too slow. Nothing was written."
 
 
 class _Key(NamedTuple):
-    """Of a lane."""
+    """Identifies a lane."""
 
     partition: tuple[Hashable, ...]
     is_large: bool
 
 
 class _Entry:
-    """The statements of one caller, sent together."""
+    """Holds the statements of one caller, sent together."""
 
     __slots__ = ("entered_s", "future", "weight", "writes")
 
@@ -63,7 +63,8 @@ class _Entry:
 
 
 class WriteBatcher:
-    """Lanes to the partitions. Belongs to one event loop."""
+    """Combines concurrent writes to a partition into batches, and sends one at a time for each lane. Belongs to one
+    event loop."""
 
     def __init__(
         self,
@@ -87,9 +88,10 @@ class WriteBatcher:
     async def write(
         self, partition: tuple[Hashable, ...], writes: Sequence[Write], weights: Sequence[int] = ()
     ) -> None:
-        """Durable when it returns. `weights`: bytes of each write beyond the usual. Raises StoreUnavailable when none
-        was written (StoreBehind if too much is waiting already, or it was not begun within WAIT_S_MAX); OutcomeUnknown
-        when some may have been written. `partition` begins with the queue's storage id."""
+        """Writes the statements with the partition's next batch, and returns once that is durable. `weights`: bytes of
+        each write beyond the usual. Raises StoreUnavailable when none was written (StoreBehind if too much is waiting
+        already, or it was not begun within WAIT_S_MAX); OutcomeUnknown when some may have been written. `partition`
+        begins with the queue's storage id."""
         total = STATEMENT_WEIGHT * len(writes) + sum(weights)
         is_large = total > SMALL_WEIGHT_MAX and max(weights, default=0) > SMALL_WEIGHT_MAX
         queue, key = partition[0], _Key(partition, is_large)

@@ -31,6 +31,8 @@ from cqs.util.finding import Finding, warning
 
 
 class PostgresBackend(Backend):
+    """Provides a pair's election, and a new store for each term that this server wins."""
+
     name, title = "postgres", "PostgreSQL"
     is_shared = True
     store: PostgresStore
@@ -151,9 +153,9 @@ class PostgresBackend(Backend):
 
     def check_files(self) -> list[Finding]:
         file = resolve_data_dir(self._config.storage) / FILE_NAME
-        told = "it is an embedded server's, and its queues, messages and users are not served"
+        text = "it is an embedded server's, and its queues, messages and users are not served"
         to_do = "move them as docs/guides/setups.md says, then delete it; or name another data_dir"
-        return [warning(f"database {file}", told, to_do)] if os.path.exists(file) else []
+        return [warning(f"database {file}", text, to_do)] if os.path.exists(file) else []
 
     async def check_servers(self) -> list[Finding]:
         return await checks.check_postgres(self._database, SystemClock(), self._config.pairing.is_disk_replicated)

@@ -24,13 +24,13 @@ def to_key(name: QueueName | TopicName) -> str:
 
 
 class PostgresCatalog:
-    """A `Catalog` and a `TopicCatalog`."""
+    """Implements `Catalog` and `TopicCatalog` on the table of records."""
 
     def __init__(self, records: Records, clock: Clock) -> None:
         self._records, self._clock = records, clock
 
     def _retire(self, queue: Queue, *, is_dropped: bool) -> None:
-        """Called when the messages of this generation have become garbage."""
+        """Lets a subclass clean up when the messages of this generation have become garbage."""
 
     async def secret(self) -> bytes:
         secret = await self._records.read("meta", "secret")

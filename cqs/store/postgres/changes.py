@@ -12,7 +12,7 @@ _HIGHEST = (1 << 63) - 1
 
 
 class PostgresChanges:
-    """A `ChangeTable`."""
+    """Implements `ChangeTable`, and keeps about BYTES_MAX of the newest lines."""
 
     def __init__(self, calls: Connection | Pool) -> None:
         self._calls = calls

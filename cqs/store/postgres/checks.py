@@ -57,7 +57,8 @@ _SERVERS = """SELECT definition, id = (SELECT server FROM "{0}".owner) FROM "{0}
 
 
 async def check_postgres(database: Database, clock: Clock, is_disk_replicated: bool = False) -> list[Finding]:
-    """A host that does not answer is only a warning while another is the primary."""
+    """Returns the doctor's findings for each host, the primary and the pair. A host that does not answer is only a
+    warning while another is the primary."""
     primaries: list[Host] = []
     problems: dict[Host, StoreUnavailable] = {}
     for host in database.hosts:
@@ -84,7 +85,7 @@ async def check_postgres(database: Database, clock: Clock, is_disk_replicated: b
 
 
 def _describe(host: Host, failure: StoreUnavailable) -> tuple[str, str, str]:
-    """The part, the text and what to do. A host that has answered does not need to be started."""
+    """Returns the part, the text and what to do. A host that has answered does not need to be started."""
     if isinstance(failure.__cause__, Unresolved):
         return f"postgres {host}", failure.__cause__.reason, failure.__cause__.remedy
     is_silent = isinstance(failure.__cause__, OSError) and not isinstance(failure.__cause__, ssl.SSLError)
@@ -93,7 +94,7 @@ def _describe(host: Host, failure: StoreUnavailable) -> tuple[str, str, str]:
 
 
 async def _check_single_primary(database: Database, primaries: list[Host]) -> list[Finding]:
-    """Several names, or poolers, may lead to one server."""
+    """Reports an error if different databases take writes. Several names, or poolers, may lead to one server."""
     started = set()
     for host in primaries if len(primaries) > 1 else ():
         connection = Connection(replace(database, hosts=[host]))
@@ -132,7 +133,7 @@ async def _check_primary(
 
 
 async def read_servers(connection: Connection, name: str) -> list[PairServer]:
-    """The live ones in this schema, whether or not it has been migrated. Raises StoreUnavailable."""
+    """Returns the live servers of this schema, whether or not it has been migrated. Raises StoreUnavailable."""
     return [
         decode_server(text, is_active=is_active) for text, is_active in await connection.query(_SERVERS.format(name))
     ]
@@ -156,7 +157,8 @@ def _check_settings(part: str, facts: Any, is_disk_replicated: bool) -> Iterator
 
 
 def _has_standbys(setting: str, connected: list[str]) -> bool:
-    """Whether commits get as many answers as they need. The setting is `[[FIRST | ANY] number (] name, ... [)]`."""
+    """Returns whether commits get as many answers as they need. The setting is
+    `[[FIRST | ANY] number (] name, ... [)]`."""
     numbered = re.fullmatch(r"\s*(?:first|any)?\s*([0-9]+)\s*\((.*)\)\s*", setting.lower(), re.DOTALL)
     needed, listed = (int(numbered[1]), numbered[2]) if numbered else (1, setting.lower())
     names = {quoted or bare for quoted, bare in re.findall(r'"([^"]*)"|([^\s,]+)', listed)}

@@ -44,19 +44,20 @@ _NOTIFY = "DO $$ BEGIN PERFORM set_config('client_min_messages', 'notice', true)
 
 
 class ReadOnly(StoreUnavailable):
-    """The host is a replica, or does not take writes for another reason."""
+    """Raised when the host is a replica, or does not take writes for another reason."""
 
 
 class Session(NamedTuple):
-    """`is_direct`: the connection has it to itself. Through a pooler it has not: that announces a process id of its
-    own. `trouble`: an inherited setting that can't be changed, as a sentence."""
+    """Describes the database session behind a connection. `is_direct` says that the connection has it to itself, which
+    it has not through a pooler: that announces a process id of its own. `trouble` names an inherited setting that can't
+    be changed, in a sentence."""
 
     is_direct: bool
     trouble: str = ""
 
 
 async def connect(database: Database, host: Host) -> tuple[asyncpg.Connection, Session]:
-    """A connection to a host that can keep the tables. Raises StoreUnavailable."""
+    """Opens a connection to a host that can keep the tables. Raises StoreUnavailable."""
     driver = None
     try:
         driver = await open_driver(database, host)
@@ -96,7 +97,7 @@ async def _check_host(driver: asyncpg.Connection, host: Host) -> Session:
 
 
 async def _check_pooler(driver: asyncpg.Connection, host: Host) -> str:
-    """Returns the session's trouble."""
+    """Checks that the pooler passes warnings on. Returns the session's trouble."""
     notices: list[object] = []
     driver.add_log_listener(note := lambda _, message: notices.append(message))
     await driver.execute(_NOTIFY)
@@ -115,7 +116,8 @@ async def _check_pooler(driver: asyncpg.Connection, host: Host) -> str:
 
 
 class Connection:
-    """Belongs to one event loop. Calls take turns. They raise StoreUnavailable, and writes also OutcomeUnknown."""
+    """Runs statements on the primary, and finds it again when the connection is lost. Belongs to one event loop. Calls
+    take turns. They raise StoreUnavailable, and writes also OutcomeUnknown."""
 
     def __init__(self, database: Database, on_lost: Callable[[str], None] = lambda reason: None) -> None:
         """`on_lost` is told when an open connection has ended, and when none can be made."""
@@ -145,8 +147,8 @@ class Connection:
         return await self._shield(lambda driver: self._fetch(driver, function, values), is_write, timeout_s)
 
     async def write(self, function: str, *values: object, timeout_s: float) -> Rows:
-        """As `call`, for a connection's only caller, who is never cancelled. While connected it needs no task, which
-        would cost three iterations of a busy event loop."""
+        """Runs a function that writes, for a connection's only caller, who is never cancelled. While connected it needs
+        no task, which would cost three iterations of a busy event loop."""
         if self._driver is None or self._driver.is_closed():  # Only a task lets `close` break off the connecting.
             return await self.call(function, *values, is_write=True, timeout_s=timeout_s)
         result = await self._run(lambda driver: self._fetch(driver, function, values), True, timeout_s)
@@ -231,7 +233,8 @@ class Connection:
             self._on_lost(f"PostgreSQL at {self.host}: a connection was lost.")
 
     def _note_warning(self, driver: object, message: asyncpg.PostgresLogMessage) -> None:
-        """Those about replication are told by their source, since their text may be translated."""
+        """Records a warning that a commit was not replicated. It is recognized by its source file, since its text may
+        be translated."""
         if getattr(message, "server_source_filename", "") == "syncrep.c" and message.severity_en == "WARNING":
             self._warning = message.message
 
@@ -246,7 +249,8 @@ class Connection:
 
 
 class Pool:
-    """Connections for calls that need no order. One that is lost is left to `open` for as long as another works."""
+    """Spreads the calls that need no order over several connections. One that is lost is left to `open` for as long as
+    another works."""
 
     def __init__(self, connections: Sequence[Connection]) -> None:
         self._all = connections
@@ -269,6 +273,7 @@ class Pool:
                 self._free.put_nowait(self._lost.pop())
 
     async def call(self, function: str, *values: object, is_write: bool = False, timeout_s: float = CALL_S) -> Rows:
+        """Runs a function of the schema on the next free connection."""
         while not (connection := await self._free.get()).is_open and self.is_open:
             self._lost.append(connection)
         try:
@@ -277,7 +282,7 @@ class Pool:
             self._free.put_nowait(connection)
 
     async def scan(self, function: str, *values: object, is_write: bool = False) -> Rows:
-        """For a call that may take very long. One connection is left to the others, also when callers leave."""
+        """Runs a function that may take very long. One connection is left to the others, also when callers leave."""
         await self._scanning.acquire()
         task = asyncio.ensure_future(self.call(function, *values, is_write=is_write, timeout_s=SCAN_S))
         task.add_done_callback(self._end_scan)

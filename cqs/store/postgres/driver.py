@@ -17,8 +17,8 @@ from cqs.util.resolver import RESOLVER, connect_first
 
 
 class _DirectedLoop:
-    """The running loop, but it connects to these addresses. It stands in for libpq's `hostaddr`: the driver still has
-    the host's name, for TLS, Kerberos and ~/.pgpass."""
+    """Acts as the running loop, but connects to these addresses. It stands in for libpq's `hostaddr`: the driver still
+    has the host's name, for TLS, Kerberos and ~/.pgpass."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -29,7 +29,8 @@ class _DirectedLoop:
 
 
 class Driver(asyncpg.Connection):  # type: ignore[misc]
-    """The driver shows its socket only to the constructor of its `connection_class`."""
+    """Extends asyncpg's connection with access to its socket. The driver shows its socket only to the constructor of
+    its `connection_class`."""
 
     def __init__(self, protocol: object, transport: asyncio.Transport, _: object, *others: Any, **named: Any) -> None:
         super().__init__(protocol, transport, asyncio.get_running_loop(), *others, **named)  # No _DirectedLoop.
@@ -37,8 +38,8 @@ class Driver(asyncpg.Connection):  # type: ignore[misc]
 
 
 async def open_driver(database: Database, host: Host) -> Driver:
-    """Takes `connect_s` at most, once it has the address and the password. Raises the driver's errors, Unresolved, and
-    StoreUnavailable if the password's file or command fails."""
+    """Connects to one host, and sets the socket's options. Takes `connect_s` at most, once it has the address and the
+    password. Raises the driver's errors, Unresolved, and StoreUnavailable if the password's file or command fails."""
     RESOLVER.keep(one.tcp_name for one in database.hosts if one.tcp_name)
     loop = _DirectedLoop(await RESOLVER.resolve(host.tcp_name)) if host.tcp_name else None
     arguments = database.arguments

@@ -61,13 +61,13 @@ class _Owner(NamedTuple):
 
 
 class PostgresElection:
-    """An `Election`. `clock` is the machine's."""
+    """Implements `Election` by heartbeats and a fencing token in PostgreSQL. `clock` is the machine's."""
 
     def __init__(self, database: Database, clock: Clock, lease_s: float = LEASE_S) -> None:
         self._database, self._clock, self._lease_s = database, clock, lease_s
         self._is_lost = asyncio.Event()
         self._connection = Connection(database, on_lost=lambda _: self._is_lost.set())
-        self._id = _draw()
+        self._id = _generate_id()
         self._me = PairServer(name="")
         self._owner = _Owner(0, 0, None, None)
         self._started: datetime | None = None
@@ -157,7 +157,7 @@ class PostgresElection:
         return not (self.is_leaving or self.health.failure or is_yielding)
 
     async def _take(self) -> bool:
-        term, owner, lease_ms = Term(_draw(), self._commit_s_max), self._owner, self._choose_lease_ms()
+        term, owner, lease_ms = Term(_generate_id(), self._commit_s_max), self._owner, self._choose_lease_ms()
         until = self._find_end(lease_ms)
         try:
             ((is_taken,),) = await self._commit("take", self._id, term.token, owner.token, owner.beat, lease_ms)
@@ -209,7 +209,8 @@ class PostgresElection:
             self._note("")
 
     def _is_another_fitter(self, term: Term) -> bool:
-        """A proof from before the failure says nothing: its cause may be the same for all."""
+        """Returns whether this server's store fails while a standby could take over. A proof from before the failure
+        says nothing: its cause may be the same for all."""
         term.failed_ms = (term.failed_ms or self.clock.now_ms()) if term.failure else 0
         since = [one for one in self.servers if one.rehearsed_ms is None or one.rehearsed_ms >= term.failed_ms]
         return bool(term.failure and list_standbys(since))
@@ -283,7 +284,7 @@ class PostgresElection:
         return await self._connection.call(function, *values, is_write=True, timeout_s=ANSWER_S)
 
     async def _commit(self, function: str, *values: object) -> Rows:
-        """For a statement that waits for the replicas. One slow commit lengthens the next few leases."""
+        """Runs and times a statement that waits for the replicas. One slow commit lengthens the next few leases."""
         began_s = self._clock.monotonic_s()
         rows = await self._connection.call(function, *values, is_write=True, timeout_s=self._commit_s_max)
         self._commit_s = min(max(self._clock.monotonic_s() - began_s, self._commit_s / 2), self._commit_s_max)
@@ -301,5 +302,5 @@ def decode_server(text: str, *, is_active: bool, is_me: bool = False) -> PairSer
     return msgspec.structs.replace(msgspec.json.decode(text, type=PairServer), is_active=is_active, is_me=is_me)
 
 
-def _draw() -> int:
+def _generate_id() -> int:
     return 1 + secrets.randbits(62)

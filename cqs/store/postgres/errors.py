@@ -26,22 +26,22 @@ _ADVICE = {
 
 
 class Fenced(StoreUnavailable):
-    """The term in which this write was made is over."""
+    """Raised when the term in which this write was made is over."""
 
 
 class Locked(StoreUnavailable):
-    """Another transaction holds a table, or a row of the election."""
+    """Raised when another transaction holds a table, or a row of the election."""
 
 
 class DiskFull(StoreUnavailable):
-    """Deletes may still work."""
+    """Raised when the database's disk is full. Deletes may still work."""
 
 
 _KINDS: dict[str, type[StoreUnavailable]] = {_FENCED: Fenced, _LOCKED: Locked, _DISK_FULL: DiskFull}
 
 
 def describe(error: Exception) -> str:
-    """As sentences. Leaves out the error's detail, which may quote a row."""
+    """Returns the reason and the remedy, as sentences. Leaves out the error's detail, which may quote a row."""
     if isinstance(error, asyncpg.PostgresError):
         return f"{str(error.args[0]).rstrip('.')}. {_ADVICE.get(error.sqlstate, '')}".rstrip()
     if isinstance(error, TimeoutError):
@@ -56,8 +56,8 @@ def describe(error: Exception) -> str:
 
 
 def is_rolled_back(error: Exception) -> bool:
-    """Whether the server has refused the statement, and the connection is sound. A pooler reports the loss of its own
-    connection in class 08, and the driver in 08 too; 57 and 58 may strike in the midst of a commit."""
+    """Returns whether the server has refused the statement, and the connection is sound. A pooler reports the loss of
+    its own connection in class 08, and the driver in 08 too; 57 and 58 may strike in the midst of a commit."""
     return (
         isinstance(error, asyncpg.PostgresError)
         and getattr(error, "severity_en", None) == "ERROR"
@@ -66,6 +66,7 @@ def is_rolled_back(error: Exception) -> bool:
 
 
 def translate(error: Exception, host: object, *, is_write: bool) -> StoreUnavailable | OutcomeUnknown:
+    """Returns the store's error for the driver's: OutcomeUnknown if a write may have been committed."""
     text = f"PostgreSQL at {host}: {describe(error)}"
     if is_rolled_back(error):
         return _KINDS.get(getattr(error, "sqlstate", ""), StoreUnavailable)(text)

@@ -26,7 +26,7 @@ _data_keys = Definitions(DataKey)
 
 
 class PostgresIdentities:
-    """An `IdentityStore`."""
+    """Implements `IdentityStore` on the table of records."""
 
     def __init__(self, calls: Connection | Pool) -> None:
         async def write(function: str, *values: object) -> Rows:
@@ -56,7 +56,7 @@ class PostgresIdentities:
         )
 
     async def synchronize(self) -> None:
-        """There is one copy."""
+        """Does nothing, since there is one copy."""
 
     async def save_account(self, account: Account) -> bool:
         return await self._change(partial(MemoryIdentities.save_account, account=account))

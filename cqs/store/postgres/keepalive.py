@@ -25,7 +25,7 @@ PARAMETERS = {
 
 
 class Option(NamedTuple):
-    """The arguments of `setsockopt`."""
+    """Holds the arguments of `setsockopt`."""
 
     level: int
     name: int
@@ -33,8 +33,8 @@ class Option(NamedTuple):
 
 
 def choose_options(given: Mapping[str, str]) -> list[Option]:
-    """For a TCP socket. As in libpq, 0 leaves a time or count to the system. Raises ConfigError, also for a given
-    parameter that this system lacks."""
+    """Returns the keepalive options for a TCP socket. As in libpq, 0 leaves a time or count to the system. Raises
+    ConfigError, also for a given parameter that this system lacks."""
     numbers = {name: _read(name, given[name]) for name in PARAMETERS if name in given}
     probes = {"keepalives_idle": IDLE_S, "keepalives_interval": INTERVAL_S, "keepalives_count": COUNT}
     if is_on := numbers.pop("keepalives", 1):

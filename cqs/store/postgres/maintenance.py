@@ -26,7 +26,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Maintenance:
-    """Belongs to the event loop."""
+    """Deletes garbage messages, expired claims and old records during one term. Belongs to the event loop."""
 
     def __init__(self, pool: Pool, term: Term, claims: Claims, clock: Clock) -> None:
         self._pool, self._term, self._claims, self._clock = pool, term, claims, clock
@@ -39,12 +39,12 @@ class Maintenance:
         """Of the tables and their indexes, as last measured."""
 
     def sweep(self, storage_ids: Iterable[int]) -> None:
-        """Messages of these storage ids are garbage."""
+        """Schedules the deletion of all messages of these storage ids."""
         self._garbage |= dict.fromkeys(storage_ids, 0)
         self._wake.set()
 
     async def run(self) -> None:
-        """Until the term is over."""
+        """Repeats `step` until the term is over."""
         while not self._term.reason:
             self._wake.clear()
             try:

@@ -29,11 +29,15 @@ _REAP_S = 1.0
 
 
 class PasswordSource(Protocol):
+    """Supplies the database's current password for each new connection."""
+
     async def read(self, host: str, port: int) -> str:
-        """The password for a new connection, within READ_S. Raises StoreUnavailable, without a cause."""
+        """Returns the password for a new connection, within READ_S. Raises StoreUnavailable, without a cause."""
 
 
 class PasswordFile:
+    """Reads the password from a file each time, so that it can be rotated."""
+
     def __init__(self, path: Path) -> None:
         self._path = path
         self._subject = f"postgres_password_file {path}"
@@ -60,8 +64,8 @@ class _Run:
 
 
 class PasswordCommand:
-    """Reads for one host that overlap share a run. It is killed, with its process group, when the last is cancelled.
-    Belongs to one event loop at a time."""
+    """Gets the password from the output of a shell command. Reads for one host that overlap share a run. It is killed,
+    with its process group, when the last is cancelled. Belongs to one event loop at a time."""
 
     def __init__(self, command: str, environ: Mapping[str, str], user: str) -> None:
         self._command, self._environ = command, {**environ, "PGUSER": user}
@@ -98,7 +102,7 @@ async def _run_command(command: str, environ: Mapping[str, str]) -> str:
 
 
 def _start(command: str, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
-    """Not by the event loop, whose start can be cancelled before the process id is known."""
+    """Starts the command. The event loop does not, since its start can be cancelled before the process id is known."""
     return subprocess.Popen(
         command,
         shell=True,
@@ -112,8 +116,8 @@ def _start(command: str, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
 
 
 async def _capture(process: subprocess.Popen[bytes]) -> tuple[bytes, int | None]:
-    """Its output and its exit code; None = it was killed for writing more than BYTES_MAX. The end of the output is not
-    awaited, since a daemon that it has started may keep the pipe. Raises TimeoutError."""
+    """Returns its output and its exit code; None if it was killed for writing more than BYTES_MAX. The end of the
+    output is not awaited, since a daemon that it has started may keep the pipe. Raises TimeoutError."""
     assert process.stdout is not None
     output = b""
     try:
@@ -133,7 +137,8 @@ async def _capture(process: subprocess.Popen[bytes]) -> tuple[bytes, int | None]
 
 
 def _reap(process: subprocess.Popen[bytes]) -> None:
-    """Also the rest of its group, which a server inherits if it is process 1 of a container."""
+    """Waits for a killed process and the rest of its group, which a server inherits if it is process 1 of a
+    container."""
     with suppress(subprocess.TimeoutExpired, ChildProcessError):
         process.wait(_REAP_S)
         while True:
@@ -141,7 +146,7 @@ def _reap(process: subprocess.Popen[bytes]) -> None:
 
 
 def _decode(data: bytes, subject: str) -> str:
-    """The one line, without its end."""
+    """Returns the one line, without its end."""
     if len(data) > BYTES_MAX:
         raise StoreUnavailable(f"{subject} has more than {BYTES_MAX} bytes; it must be the password alone.")
     try:

@@ -23,7 +23,7 @@ from cqs.store.postgres.connection import Rows
 
 
 class Record(NamedTuple):
-    """To write: a `value` of None deletes, and then a `part` of None stands for all."""
+    """Describes a record to write. A `value` of None deletes it, and then a `part` of None stands for all parts."""
 
     kind: str
     key: str
@@ -32,17 +32,18 @@ class Record(NamedTuple):
 
 
 class Records:
-    """`read` and `write` run a function of schema.sql; `write` supplies the token."""
+    """Reads and writes the table of records. `read` and `write` run a function of schema.sql; `write` supplies the
+    token."""
 
     def __init__(self, read: Callable[..., Awaitable[Rows]], write: Callable[..., Awaitable[Rows]]) -> None:
         self._read, self._write = read, write
 
     async def list_rows(self, *kinds: str, key: str | None = None) -> Rows:
-        """Kind, key, part and value, in that order and as of one moment."""
+        """Returns each record's kind, key, part and value, in that order and as of one moment."""
         return await self._read("read_records", kinds, None if key is None else _escape(key))
 
     async def read(self, kind: str, key: str) -> str | None:
-        """For a kind without parts."""
+        """Returns the value of a record that has no parts, or None if it does not exist."""
         found = await self.list_rows(kind, key=key)
         return found[0][3] if found else None
 
@@ -60,5 +61,5 @@ def _to_columns(records: Sequence[Record]) -> list[Sequence[str | None]]:
 
 
 def _escape(key: str) -> str:
-    """PostgreSQL's text can't hold U+0000. Only names that a caller made up can."""
+    """Escapes U+0000, which PostgreSQL's text can't hold. Only names that a caller made up contain it."""
     return key.replace("\\", "\\\\").replace("\0", "\\0")

@@ -36,7 +36,8 @@ _SETTINGS = """SET LOCAL search_path = "{}", pg_temp; SET LOCAL default_table_ac
 
 
 async def has_tables(connection: Connection, schema: str) -> bool:
-    """Raises StoreUnavailable, also if they are another program's, have another version, or are closed to this user."""
+    """Returns whether the schema has CQS's tables. Raises StoreUnavailable, also if they are another program's, have
+    another version, or are closed to this user."""
     found = await connection.query(_FIND, schema)
     is_versioned, any_table = found[0] if found else (False, None)
     place = f"The schema {schema} of PostgreSQL at {connection.host}"
@@ -65,8 +66,8 @@ async def prepare(connection: Connection, schema: str) -> None:
 
 
 async def raise_version(connection: Connection, schema: str, version: int) -> None:
-    """A server of 0.4 that was paused meanwhile would serve on without reading the version, so it loses its heartbeat.
-    Raises StoreUnavailable, OutcomeUnknown."""
+    """Sets the schema's version, unless it is higher already. A server of 0.4 that was paused meanwhile would serve on
+    without reading the version, so it loses its heartbeat. Raises StoreUnavailable, OutcomeUnknown."""
     await connection.run_script(f"""{_SETTINGS.format(schema)} SELECT require_durability();
         UPDATE schema_version SET version = greatest(version, {version:d});
         DROP FUNCTION IF EXISTS heartbeat(bigint, text, text, bigint)""")
@@ -85,7 +86,8 @@ async def _create(connection: Connection, schema: str) -> None:
 
 
 async def _migrate(connection: Connection, schema: str, number: int) -> None:
-    """The version's table is locked first, so that a running dump stops the migration before that stops the queues."""
+    """Runs one migration, unless another server has. The version's table is locked first, so that a running dump stops
+    the migration before that stops the queues."""
     script = f"""{_SETTINGS.format(schema)} LOCK schema_version;
         DO $$ BEGIN IF ({_COUNT.format(schema)}) <> {number - 1} THEN RAISE 'it has been migrated'; END IF; END $$;
         {_read(f"migrations/{number}.sql")} UPDATE schema_version SET migrations = {number}"""

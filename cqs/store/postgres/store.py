@@ -45,7 +45,8 @@ _log = structlog.get_logger("cqs.store")
 
 
 class PostgresStore(PostgresCatalog):
-    """A `LocalStore`. Belongs to one event loop; can be opened once."""
+    """Implements `LocalStore` in PostgreSQL, for the length of one term. Belongs to one event loop; can be opened
+    once."""
 
     rows = 1
     reads_confirm = True
@@ -73,13 +74,13 @@ class PostgresStore(PostgresCatalog):
         """As last measured."""
 
     async def open(self) -> None:
-        self._tasks.append(asyncio.create_task(self._break_off()))
+        self._tasks.append(asyncio.create_task(self._close_at_term_end()))
         await self._load()
         loops = (self._load_claims, self.maintenance.run, self._watch, self._measure_database)
         self._tasks += [asyncio.create_task(keep_running(SystemClock(), loop)) for loop in loops]
 
     async def rehearse(self) -> None:
-        """In place of `open`, and without a term: does what the beginning of one does, and changes nothing. Raises
+        """Does what the beginning of a term does, but changes nothing; a standby calls it in place of `open`. Raises
         StoreUnavailable, OutcomeUnknown."""
         await self._load()
         with suppress(DiskFull):  # Receives and deletes would work, and free space.
@@ -102,7 +103,8 @@ class PostgresStore(PostgresCatalog):
             self.maintenance.sweep(self._nonempty.keys() - living)
 
     async def _measure_database(self) -> None:
-        """Only reads, so it goes on when the disk is full. Reconnecting, and reporting outages, is left to `_watch`."""
+        """Keeps `database_bytes` current. It only reads, so it goes on when the disk is full. Reconnecting, and
+        reporting outages, is left to `_watch`."""
         while not self._term.reason:
             if reader := next((one for one in self._connections[1:] if one.is_open), None):
                 with suppress(StoreUnavailable):
@@ -138,7 +140,8 @@ class PostgresStore(PostgresCatalog):
                 self._is_check_due.clear()
 
     async def _load_claims(self) -> None:
-        """There may be a million, and only sends to FIFO queues and topics wait for them."""
+        """Loads the deduplication claims of earlier terms in the background. There may be a million, and only sends to
+        FIFO queues and topics wait for them."""
         start = 0
         while not self._term.reason:
             try:
@@ -155,8 +158,8 @@ class PostgresStore(PostgresCatalog):
                 self._has_claims.set()
                 return
 
-    async def _break_off(self) -> None:
-        """When the term ends, no caller waits for a database that may never answer."""
+    async def _close_at_term_end(self) -> None:
+        """Closes the connections when the term ends, so that no caller waits for a database that may never answer."""
         await self._term.ended.wait()
         self._has_claims.set()
         await self.writer.close()
@@ -255,8 +258,9 @@ class PostgresStore(PostgresCatalog):
         self._claims.release(addresses)
 
     async def _find_claimed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        """A claim is written in its message's commit, and outlives the message. The append of a caller who has left may
-        still be under way, so this waits for the writes accepted so far."""
+        """Returns the addresses whose claims are stored. A claim is written in its message's commit, and outlives the
+        message. The append of a caller who has left may still be under way, so this waits for the writes accepted so
+        far."""
         await self._submit(Leases(()), _ROW_WEIGHT)
         found: set[int] = set()
         for address in addresses:
@@ -339,7 +343,7 @@ class PostgresStore(PostgresCatalog):
                 yield page
 
     async def scan_in_flight(self, queue: Queue, now_ms: int) -> AsyncIterator[list[Stored]]:
-        """As `StoreScans.scan_in_flight`."""
+        """Yields, in pages, the messages that are in flight at `now_ms`."""
         start = 0
         while found := await self._scan(
             "scan_in_flight", queue.storage_id, ids.key_of(start), ids.tail_of(start), PAGE, now_ms

@@ -9,7 +9,8 @@ from cqs.store.postgres.connection import CALL_S
 
 
 class Term:
-    """`commit_s_max`: how long a commit may take."""
+    """A term is one period in which a server is active; its `token` fences the writes. `commit_s_max` is how long a
+    commit may take."""
 
     def __init__(self, token: int, commit_s_max: float = CALL_S) -> None:
         self.token, self.commit_s_max = token, commit_s_max
@@ -26,6 +27,6 @@ class Term:
         self.ended.set()
 
     def check(self) -> None:
-        """Raises StoreUnavailable if it is over."""
+        """Raises StoreUnavailable if the term is over."""
         if self.reason:
             raise StoreUnavailable(f"This server is no longer active. {self.reason}")

@@ -74,14 +74,14 @@ _NO_CHANNEL_BINDING = (
 
 
 class Host(NamedTuple):
-    """None = the driver's default."""
+    """Names a host of the database. A field that is None takes the driver's default."""
 
     name: str | None
     port: int | None
 
     @property
     def tcp_name(self) -> str:
-        """Empty for the folder of a Unix socket, and for the default."""
+        """The name to resolve. It is empty for the folder of a Unix socket, and for the default."""
         return "" if not self.name or self.name.startswith("/") else self.name
 
     def __str__(self) -> str:
@@ -90,7 +90,7 @@ class Host(NamedTuple):
 
 @dataclass(eq=False)
 class Database:
-    """How to reach the tables. All connections of a server share one."""
+    """Describes how to reach the tables. All connections of a server share one."""
 
     hosts: list[Host]
     """The one that last accepted a connection comes first."""
@@ -109,7 +109,8 @@ class Database:
 def parse(
     url: str, schema: str, environ: Mapping[str, str], *, password_file: str = "", password_command: str = ""
 ) -> Database:
-    """Reads no password file yet, and runs no command. Raises ConfigError."""
+    """Builds a `Database` from a connection string and the environment. Reads no password file yet, and runs no
+    command. Raises ConfigError."""
     given = {name: environ[variable] for name, variable in _VARIABLES.items() if environ.get(variable)}
     in_url = _split(url)
     if service := in_url.get("service") or given.get("service"):
@@ -168,7 +169,8 @@ def _check_parameters(given: Mapping[str, str]) -> None:
 
 
 def _trust_system(given: Mapping[str, str]) -> ssl.SSLContext:
-    """The driver does not know sslrootcert=system, and applies no parameter to a context that it is given."""
+    """Returns a TLS context that trusts the system's certificates. The driver does not know sslrootcert=system, and
+    applies no parameter to a context that it is given."""
     if given.get("sslmode", "verify-full") != "verify-full" or "sslcert" in given:
         raise ConfigError("postgres: sslrootcert=system needs sslmode=verify-full, and no sslcert")
     context = ssl.create_default_context()
@@ -189,7 +191,7 @@ def _trust_system(given: Mapping[str, str]) -> ssl.SSLContext:
 
 
 def _split(url: str) -> dict[str, str]:
-    """The parts of either form by the names of libpq's parameters, without the empty ones."""
+    """Returns the parts of either form by the names of libpq's parameters, without the empty ones."""
     try:
         parts = _split_url(url) if url.startswith(("postgresql://", "postgres://")) else conninfo.split(url)
     except ValueError as error:
@@ -219,7 +221,8 @@ def _split_url(url: str) -> dict[str, str]:
 
 
 def _read_service(name: str, environ: Mapping[str, str]) -> dict[str, str]:
-    """The driver would ignore PGSERVICE and a service that it can't find, and connect to its default host."""
+    """Returns a service's parameters from the service file. The driver would ignore PGSERVICE and a service that it
+    can't find, and connect to its default host."""
     path = environ.get("PGSERVICEFILE") or os.path.expanduser("~/.pg_service.conf")
     services = configparser.ConfigParser(interpolation=None, strict=False)
     try:

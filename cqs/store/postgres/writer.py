@@ -30,10 +30,14 @@ _GROUP = 6
 
 
 class QueueLease(Lease, frozen=True, gc=False):
+    """Extends a lease with its queue's storage id, which the writer needs to find the row."""
+
     storage_id: int = 0
 
 
 class Append(msgspec.Struct, frozen=True):
+    """Asks the writer to insert messages, with their deduplication claims."""
+
     rows: Sequence[rows.Row]
     claims: Sequence[tuple[Key, Held]] = ()
     sequence: int = 0
@@ -41,17 +45,21 @@ class Append(msgspec.Struct, frozen=True):
 
 
 class Leases(msgspec.Struct, frozen=True):
+    """Asks the writer to record the leases of received messages."""
+
     leases: Sequence[Lease]
     """Each is a QueueLease."""
 
 
 class Delete(msgspec.Struct, frozen=True):
+    """Asks the writer to delete messages, of any number of queues."""
+
     parts: Sequence[tuple[int, Sequence[int]]]
     """Addresses by storage id."""
 
 
 class Relocate(msgspec.Struct, frozen=True):
-    """Result: that of `move_messages` in schema.sql."""
+    """Asks the writer to move messages to another queue. The result is that of `move_messages` in schema.sql."""
 
     source_id: int
     addresses: Sequence[int]
@@ -63,7 +71,7 @@ class Relocate(msgspec.Struct, frozen=True):
 
 
 class Call(msgspec.Struct, frozen=True):
-    """Any other function of the schema that takes the token first. Result: its rows."""
+    """Asks the writer to run any other function of the schema that takes the token first. Result: its rows."""
 
     function: str
     values: Sequence[object]
@@ -73,7 +81,8 @@ Job = Append | Leases | Delete | Relocate | Call
 
 
 def encode(storage_id: int, messages: Iterable[Message]) -> list[rows.Row]:
-    """Raises StoreUnavailable, so that such a message fails alone."""
+    """Returns the messages' rows. Raises StoreUnavailable for one that can't be encoded, so that it fails no other
+    job."""
     try:
         return [rows.encode(storage_id, message) for message in messages]
     except (UnicodeEncodeError, OverflowError) as error:
@@ -81,7 +90,7 @@ def encode(storage_id: int, messages: Iterable[Message]) -> list[rows.Row]:
 
 
 class Writer:
-    """An `Executor`. Belongs to the event loop."""
+    """Runs the batches of the group commit on one connection, as its `Executor`. Belongs to the event loop."""
 
     def __init__(self, connection: Connection, term: Term) -> None:
         self._connection, self._term = connection, term
@@ -101,13 +110,14 @@ class Writer:
             self._task = asyncio.create_task(self._run())
 
     def hurry(self) -> None:
-        """Every statement has a deadline anyway."""
+        """Does nothing, since every statement has a deadline anyway."""
 
     async def close(self) -> None:
         await self._connection.close()
 
     async def _run(self) -> None:
-        """A batch that `done` gives is sent at once: the database works on it while the loop answers the last one."""
+        """Writes batches until none is waiting. A batch that `done` gives is sent at once: the database works on it
+        while the loop answers the last one."""
         while self._given is not None:
             (jobs, done), self._given = self._given, None
             try:
@@ -181,7 +191,7 @@ class Writer:
         return arrived
 
     def _find_bound(self, sequence: int) -> int | None:
-        """The bound of sequences to store with this one; None = the stored one is high enough."""
+        """Returns the bound of sequences to store with this one; None if the stored one is high enough."""
         return min(sequence + SEQUENCES_AHEAD, (1 << 63) - 1) if sequence > self._sequence_bound else None
 
     async def _call(self, function: str, *values: object) -> Rows:

@@ -20,7 +20,7 @@ from cqs.store.sqlite import health, probe
 from cqs.store.sqlite.backup import SqliteBackups
 from cqs.store.sqlite.data_dir import LOCK_NAME, is_unlocked, list_files, list_marks, wal_fault
 from cqs.store.sqlite.errors import IF_DAMAGED
-from cqs.store.sqlite.identity import HasThreads, IdentityFile, SqliteIdentities
+from cqs.store.sqlite.identity import HasExecutors, IdentityFile, SqliteIdentities
 from cqs.store.sqlite.schema import FILE_NAME, raise_version
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.finding import Finding, error, ok
@@ -28,6 +28,8 @@ from cqs.util.plural import counted
 
 
 class SqliteBackend(Backend):
+    """Provides an embedded server's store, identities, backups and disk checks from its data directory."""
+
     name, title = "sqlite", "SQLite"
     store: SqliteStore
 
@@ -37,7 +39,7 @@ class SqliteBackend(Backend):
         self._file = self._folder / FILE_NAME
         self.location = str(self._folder)
         self.store = SqliteStore(self._folder, clock, has_writer_process=config.backends.sqlite_writer == "process")
-        self._holder: HasThreads = self.store
+        self._holder: HasExecutors = self.store
 
     async def open_identities(self) -> IdentityStore:
         identities = SqliteIdentities(self.store)
@@ -65,7 +67,8 @@ class SqliteBackend(Backend):
         )
 
     def _measure_files(self) -> int:
-        """One may vanish meanwhile, as the log does when the writer ends."""
+        """Returns the total size of the database's files. One may vanish meanwhile, as the log does when the writer
+        ends."""
         sizes = []
         for path in self._folder.glob(f"{FILE_NAME}*"):
             with suppress(FileNotFoundError):
@@ -73,7 +76,7 @@ class SqliteBackend(Backend):
         return sum(sizes)
 
     def _measure_disk(self) -> tuple[float, float]:
-        """The size and the free space of the file system, in bytes; NaN if the folder is gone."""
+        """Returns the size and the free space of the file system, in bytes; NaN if the folder is gone."""
         try:
             usage = shutil.disk_usage(self._folder)
         except OSError:
@@ -124,6 +127,6 @@ class SqliteBackend(Backend):
         if found.problem:
             return [error(part, found.problem, IF_DAMAGED)]
         if found.damaged:
-            told = f"{counted(found.damaged, 'message or queue is', 'messages or queues are')} damaged"
-            return [error(part, told, "check the disk; `cqs damaged` lists and deletes such messages")]
+            text = f"{counted(found.damaged, 'message or queue is', 'messages or queues are')} damaged"
+            return [error(part, text, "check the disk; `cqs damaged` lists and deletes such messages")]
         return [ok(part, f"{found.size_bytes / 1e6:.1f} MB, sound")]

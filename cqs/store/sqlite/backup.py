@@ -44,7 +44,7 @@ _STEPS_BETWEEN_SIGNALS = 1_000
 
 
 class SqliteBackups:
-    """The `Backups` of a data directory."""
+    """Backs up and restores the database of a data directory."""
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder, self._clock = folder, clock
@@ -118,7 +118,8 @@ class SqliteBackups:
         return is_inside and file.name.partition("-")[0] == self._file.name
 
     def _check_replaceable(self, file: Path, secret: bytes) -> None:
-        """A server that has lost its disk starts with an empty one. Its first backup must not replace the good one."""
+        """Raises CqsError unless the file is missing, empty, or a backup of the same data. A server that has lost its
+        disk starts with an empty one. Its first backup must not replace the good one."""
         if self._is_own(file):
             raise CqsError(f"{file} is the server's own file: choose another name.")
         if not file.exists() or (file.is_file() and not file.stat().st_size):
@@ -144,7 +145,8 @@ class SqliteBackups:
             raise CqsError(f"{file} is complete, but its time can't be noted in {mark}: {error.strerror}.") from error
 
     def _keep(self, old: list[Path]) -> Path:
-        """Links, so that the directory is never without a database: a server would start with an empty one."""
+        """Keeps the old files in a new folder, and returns it. They are linked, so that the directory is never without
+        a database: a server would start with an empty one."""
         now = datetime.fromtimestamp(self._clock.now_ms() / 1_000, UTC)
         kept = self._folder / f"replaced-{now:%Y%m%dT%H%M%S.%f}"[:-3]
         files.make(kept, FOLDER_MODE)
@@ -157,7 +159,7 @@ class SqliteBackups:
 
 @contextmanager
 def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
-    """Raises CqsError unless it is a database of a version that this program reads."""
+    """Opens a database read-only. Raises CqsError unless it is a database of a version that this program reads."""
     try:
         uri = f"{file.absolute().as_uri()}?mode=ro"
         with closing(sqlite3.connect(uri, timeout=schema.BUSY_MS / 1_000, uri=True)) as db:
@@ -174,14 +176,15 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
 
 
 def _read_replaced(file: Path) -> Identities | None:
-    """None if there is no backup, or it is too damaged to say."""
+    """Returns the identities in an existing backup, or None if there is none or it is too damaged to say."""
     with suppress(CqsError), _reading(file) as db:
         return read_identities(db)
     return None
 
 
 def _copy(source: Path, empty: Path, messages: MessageCheck) -> BackupContents:
-    """Verifies the copy. It has no SQLite locks: on NFS they would collide with the lock of `replacing`."""
+    """Copies a database into an empty file, and verifies the copy. It has no SQLite locks: on NFS they would collide
+    with the lock of `replacing`."""
     target = f"{empty.as_uri()}?nolock=1"
     with ExitStack() as opened, _reading(source, f"copied to {empty}") as db:
         damage = _find_damage(db)
@@ -201,7 +204,8 @@ def _copy(source: Path, empty: Path, messages: MessageCheck) -> BackupContents:
 
 
 def _update(copy: Path, records: Sequence[Record]) -> None:
-    """Without locks, as in `_copy`, and without a journal, since a copy that fails is removed."""
+    """Overwrites identity records in the copy. It works without locks, as in `_copy`, and without a journal, since a
+    copy that fails is removed."""
     try:
         with closing(sqlite3.connect(f"{copy.as_uri()}?nolock=1", uri=True)) as db, db:
             db.execute("PRAGMA journal_mode=OFF")
@@ -211,7 +215,8 @@ def _update(copy: Path, records: Sequence[Record]) -> None:
 
 
 def _find_damage(db: sqlite3.Connection) -> str:
-    """`VACUUM INTO` would leave out, without a word, the rows that some damage hides."""
+    """Returns what an integrity check finds wrong, or "". `VACUUM INTO` would leave out, without a word, the rows that
+    some damage hides."""
     try:
         return " ".join(find_problem(db, check="integrity_check").split())
     except sqlite3.DatabaseError as error:

@@ -19,7 +19,7 @@ Result = object
 
 
 def count_bytes(encoded: Sequence[rows.Row]) -> int:
-    """How many bytes of bodies and attributes the rows hold."""
+    """Returns how many bytes of bodies and attributes the rows hold."""
     size = 0
     for row in encoded:
         size += len(row[-1]) + len(row[-2] or b"")
@@ -27,7 +27,7 @@ def count_bytes(encoded: Sequence[rows.Row]) -> int:
 
 
 class Plan:
-    """The jobs of one commit, sorted by kind and encoded."""
+    """Holds the jobs of one commit, sorted by kind and encoded."""
 
     def __init__(self, jobs: Sequence[Job], tombstones: Tombstones) -> None:
         self.results: list[Result | Exception] = [None] * len(jobs)
@@ -69,7 +69,7 @@ class Plan:
             self.claims.append((key, storage_id, tail, held.sequence, held.expires_ms, scope, dedup_id))
 
     def place_of(self, row: rows.Row) -> int:
-        """The index of the job that appends the row."""
+        """Returns the index of the job that appends the row."""
         index = self.rows.index(row)
         return next(place for start, place in reversed(self._starts) if start <= index)
 

@@ -30,7 +30,8 @@ def list_names(connection: sqlite3.Connection) -> list[QueueName]:
 
 
 def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
-    """Of all queues, also those whose definitions can't be read: their messages are no garbage."""
+    """Returns the storage ids of all queues, also those whose definitions can't be read: their messages are no
+    garbage."""
     return list_storage_ids(connection.execute("SELECT uid, generation, definition FROM queues"))
 
 
@@ -42,13 +43,13 @@ def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
 
 
 def has_storage_id(connection: sqlite3.Connection, key: QueueName, storage_id: int) -> bool:
-    """Whether it belongs to the queue of that name, in its present generation."""
+    """Returns whether it belongs to the queue of that name, in its present generation."""
     select = "SELECT uid, generation, definition FROM queues WHERE account = ? AND name = ?"
     return storage_id in list_storage_ids(connection.execute(select, (key.account, key.name)))
 
 
 def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
-    """The queue with this name, which is the given one if there was none."""
+    """Creates the queue unless its name is taken, and returns the queue that has the name."""
     connection.execute(
         "INSERT OR IGNORE INTO queues VALUES (?, ?, ?, ?, ?, ?)",
         (queue.account, queue.name, queue.uid, queue.generation, queue.version, encode_queue(queue)),
@@ -60,7 +61,8 @@ def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
 
 
 def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
-    """The generation that was replaced, possibly the same; None when the condition did not hold."""
+    """Stores the queue's next version. Returns the generation that was replaced, possibly the same; None when the
+    condition did not hold."""
     row = connection.execute(
         "SELECT generation FROM queues WHERE account = ? AND name = ? AND uid = ? AND version = ?",
         (queue.account, queue.name, queue.uid, queue.version - 1),
@@ -76,8 +78,9 @@ def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
 
 
 def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> set[int]:
-    """The storage ids whose messages are now garbage; none when the queue was gone already. Also deletes the move
-    tasks of all deleted queues: a task that runs now is saved once more, when it fails."""
+    """Deletes the queue, and returns the storage ids whose messages are now garbage; none when the queue was gone
+    already. Also deletes the move tasks of all deleted queues: a task that runs now is saved once more, when it
+    fails."""
     key = (queue.account, queue.name)
     delete = "DELETE FROM queues WHERE account = ? AND name = ? AND uid = ? RETURNING uid, generation, definition"
     garbage = list_storage_ids(connection.execute(delete, (*key, queue.uid)))
@@ -130,7 +133,7 @@ def read_clock(connection: sqlite3.Connection) -> ClockState:
 
 
 def save_clock(connection: sqlite3.Connection, state: ClockState) -> None:
-    """`time_ms` is without the doubted jumps, since older versions read only that."""
+    """Stores the clock's state. `time_ms` is without the doubted jumps, since older versions read only that."""
     values = state.now_ms - state.ahead_ms, state.ahead_ms, state.jumped_ms
     connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", zip(_CLOCK_NAMES, values, strict=True))
 

@@ -37,7 +37,7 @@ _SIZE_MIN = 512
 
 
 def list_files(file: Path) -> tuple[StoreFile, ...]:
-    """Those files of the database at this path that exist now."""
+    """Returns those files of the database at this path that exist now."""
     found = []
     for suffix in _SUFFIXES:
         path = file.with_name(file.name + suffix)
@@ -49,9 +49,9 @@ def list_files(file: Path) -> tuple[StoreFile, ...]:
 
 
 def wal_fault(file: Path) -> tuple[str, str] | None:
-    """SQLite applies a WAL to whatever database it finds beside it, which damages any other than the one it was written
-    for. What is wrong and what to do if the database at this path is missing or another one, or its WAL is missing;
-    None = nothing. Raises OSError."""
+    """Returns the problem and its remedy if the database at this path is missing or is not its WAL's, or if its WAL is
+    missing; otherwise None. SQLite applies a WAL to whatever database it finds beside it, which damages any other than
+    the one it was written for. Raises OSError."""
     wal = file.with_name(file.name + _WAL)
     if not os.path.exists(file) and os.path.exists(partial := file.with_name(f"{file.name}.partial")):
         return f"a restore into {file.parent} did not finish", f"repeat `cqs restore`, or delete {partial.name}"
@@ -68,12 +68,13 @@ def wal_fault(file: Path) -> tuple[str, str] | None:
 
 
 def list_marks(folder: Path) -> list[Path]:
-    """The files which show that it has had a database. CQS 0.4.0 leaves only the second."""
+    """Returns the files which show that the folder has had a database. CQS 0.4.0 leaves only the second."""
     return [path for path in (folder / SERVED_NAME, folder / disk_reserve.FILE_NAME) if os.path.exists(path)]
 
 
 def _find_loss(file: Path, wal: Path) -> tuple[str, str] | None:
-    """For a database without a WAL. SQLite removes the WAL's index first, so one that is left knows what is lost."""
+    """Returns what is lost and the remedy, if anything is, for a database without a WAL. SQLite removes the WAL's index
+    first, so one that is left knows what is lost."""
     if not os.path.exists(file):
         if not (marks := " and ".join(map(str, list_marks(file.parent)))):
             return None
@@ -112,7 +113,7 @@ PATH_BYTES_MAX = 488
 
 
 class DataDirectory:
-    """A data directory and its lock."""
+    """Creates and checks a data directory, and locks it against other processes."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -153,8 +154,8 @@ class DataDirectory:
             )
 
     def _take_file(self) -> None:
-        """An existing file must be a database. A new one is made under another name and moved into place when it is
-        valid, so that no crash leaves an empty file."""
+        """Checks or creates the database's file. An existing file must be a database. A new one is made under another
+        name and moved into place when it is valid, so that no crash leaves an empty file."""
         if fault := wal_fault(self.file):
             raise StoreUnavailable("{}: {}.".format(*fault))
         try:
@@ -170,7 +171,8 @@ class DataDirectory:
         self.mark_served()
 
     def mark_served(self) -> None:
-        """Call when the database is durable. A full disk leaves it to the next start."""
+        """Leaves the mark that this directory has had a database. Call when the database is durable. A full disk leaves
+        it to the next start."""
         with suppress(OSError):
             (self.path / SERVED_NAME).touch(FILE_MODE, exist_ok=False)
 
@@ -193,14 +195,15 @@ class DataDirectory:
         return self._lock
 
     def give_up(self) -> None:
-        """Idempotent."""
+        """Releases the lock. Idempotent."""
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
 
 
 def is_unlocked(folder: Path) -> bool:
-    """False if a process holds the directory, or if this user can't tell. Takes a free lock for an instant."""
+    """Returns whether no process holds the directory; False also if this user can't tell. Takes a free lock for an
+    instant."""
     try:
         with (folder / LOCK_NAME).open("r+b") as lock:
             return files.lock(lock.fileno())

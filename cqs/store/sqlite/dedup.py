@@ -13,12 +13,12 @@ from cqs.store.sqlite import catalog, sql, topics
 
 
 def read_owners(connection: sqlite3.Connection) -> set[int]:
-    """The storage ids that may have claims."""
+    """Returns the storage ids that may have claims."""
     return catalog.read_storage_ids(connection) | topics.read_storage_ids(connection)
 
 
 def load(connection: sqlite3.Connection, living: Collection[int], claims: Claims) -> list[int]:
-    """For a read before the store serves: fills `claims`; returns ids of rows whose queue is gone."""
+    """Fills `claims` from the file before the store serves. Returns the ids of the rows whose queue is gone."""
     gone: list[int] = []
     uids = {storage_id >> GENERATION_BITS for storage_id in living}
     for queue_uid, last in connection.execute("SELECT queue_uid, last FROM sequences"):
@@ -37,7 +37,7 @@ def load(connection: sqlite3.Connection, living: Collection[int], claims: Claims
 
 
 def forget(expired: Expired, connection: sqlite3.Connection) -> None:
-    """For a `Work`: removes expired windows, and saves the sequences they kept."""
+    """Removes expired windows and saves the sequences that they kept, as a `Work`."""
     delete_claims([ids.key_of(address) for address in expired.addresses], connection)
     connection.executemany(
         "INSERT INTO sequences VALUES (?, ?) ON CONFLICT (queue_uid) DO UPDATE SET last = max(last, excluded.last)",
@@ -46,13 +46,13 @@ def forget(expired: Expired, connection: sqlite3.Connection) -> None:
 
 
 def delete_claims(keys: Sequence[int], connection: sqlite3.Connection) -> None:
-    """For a `Work`."""
+    """Deletes the claims with these ids, as a `Work`."""
     for _ in sql.over_ids(connection, "DELETE FROM claims WHERE id IN", keys):
         pass
 
 
 def delete_gone_sequences(connection: sqlite3.Connection) -> None:
-    """For a `Work`: those of deleted queues and topics."""
+    """Deletes the sequences of deleted queues and topics, as a `Work`."""
     kept = {uid for (uid,) in connection.execute("SELECT queue_uid FROM sequences")}
     living = {storage_id >> GENERATION_BITS for storage_id in read_owners(connection)} if kept else kept
     connection.executemany("DELETE FROM sequences WHERE queue_uid = ?", [(uid,) for uid in kept - living])

@@ -25,7 +25,8 @@ _BYTES_MIN = 64 << 10
 
 
 class DiskReserve:
-    """Belongs to the writer's thread, except `is_spent`, which any thread may read."""
+    """Holds disk space in a placeholder file, so that deletes still work when the disk is full. Belongs to the writer's
+    thread, except `is_spent`, which any thread may read."""
 
     def __init__(self, folder: Path) -> None:
         self._path = folder / FILE_NAME
@@ -55,7 +56,7 @@ class DiskReserve:
             os.close(file)
 
     def give_up(self) -> bool:
-        """Whether there was any reserve to give up."""
+        """Frees the reserved space, and returns whether there was any."""
         self.is_spent = True
         try:
             self._path.unlink()

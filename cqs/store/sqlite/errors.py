@@ -25,11 +25,11 @@ SPACE_BYTES = 32 << 20
 
 
 class DiskFull(StoreUnavailable):
-    """Nothing was written for lack of space."""
+    """Raised when nothing was written for lack of space."""
 
 
 def primary_code(error: sqlite3.Error) -> int:
-    """The primary result code."""
+    """Returns the primary result code."""
     return int(getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR)) & 0xFF
 
 
@@ -42,7 +42,8 @@ def is_interrupt(error: BaseException) -> bool:
 
 
 def translate_error(error: sqlite3.Error, file: Path, *, is_commit: bool = False) -> StoreUnavailable | OutcomeUnknown:
-    """The error to raise `from error`. `is_commit`: a COMMIT failed, or a statement that was its own transaction."""
+    """Returns the error to raise `from error`. `is_commit`: a COMMIT failed, or a statement that was its own
+    transaction."""
     code = primary_code(error)
     is_full = code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _has_no_space(file))
     is_refused = is_full and getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_IOERR_WRITE
@@ -58,16 +59,16 @@ def translate_error(error: sqlite3.Error, file: Path, *, is_commit: bool = False
 
 
 def check_writable(file: Path) -> None:
-    """SQLite opens files that it may only read without an error, and goes on to refuse every write when they are
-    writable again. Raises StoreUnavailable for such files."""
+    """Raises StoreUnavailable if a file of the database is read-only. SQLite opens such files without an error, and
+    goes on to refuse every write when they are writable again."""
     for path in (file, file.with_name(f"{file.name}-wal"), file.with_name(f"{file.name}-shm")):
         if path.exists() and not os.access(path, os.W_OK, effective_ids=True):
             raise StoreUnavailable(_unwritable_text(path, "it may only be read"))
 
 
 def _has_no_space(file: Path) -> bool:
-    """SQLite reports an I/O error when there is no space for the index of its WAL, and when a quota is used up, which
-    the disk's own figures need not show."""
+    """Tests whether the disk is full, by allocating space. SQLite reports an I/O error when there is no space for the
+    index of its WAL, and when a quota is used up, which the disk's own figures need not show."""
     try:
         with tempfile.TemporaryFile(dir=file.parent) as space:
             system.allocate(space.fileno(), SPACE_BYTES)

@@ -79,7 +79,7 @@ T = TypeVar("T")
 
 
 class WriterState(Protocol):
-    """The writer's state after its last commit. Any thread may read it."""
+    """Shows the writer's state after its last commit. Any thread may read it."""
 
     @property
     def wal_pages(self) -> int:
@@ -94,11 +94,12 @@ class WriterState(Protocol):
         """Why the last write failed, or any that met damage; "" = none did."""
 
     def is_gone(self) -> bool:
-        """Whether the opened file is no longer at its path (deleted or replaced)."""
+        """Returns whether the opened file is no longer at its path (deleted or replaced)."""
 
 
 class Executors:
-    """Connected from construction (which may raise sqlite3.Error) to `close`."""
+    """Owns the file's connections, and the group commits of its writer and its reader. It is connected from
+    construction (which may raise sqlite3.Error) to `close`."""
 
     def __init__(self, file: Path, prepare: Callable[[sqlite3.Connection], None], lock: int | None = None) -> None:
         """`prepare` is called first, with the first connection; it may raise. `lock`: the data directory's lock, for a
@@ -131,7 +132,7 @@ class Executors:
         )
 
     async def open(self) -> None:
-        """Raises StoreUnavailable when the writer can't start."""
+        """Starts the writer and the reader. Raises StoreUnavailable when the writer can't start."""
         await self.commits.open()
         await self.reads.open()
 
@@ -151,7 +152,8 @@ class Executors:
         return cast(T, await self.commits.submit(Work(run)))
 
     async def move(self, source_id: int, target: Queue, moves: Sequence[Move]) -> list[Message]:
-        """Returns those of `moves` that are in the target afterwards. Raises TargetGone, OutcomeUnknown."""
+        """Moves messages in one commit. Returns those of `moves` that are in the target afterwards. Raises TargetGone,
+        OutcomeUnknown."""
         weight = sum(move.message.weight for move in moves)
         job = Relocate(source_id, target.key, target.storage_id, moves)
         return cast("list[Message]", await self.commits.submit(job, weight))
@@ -161,13 +163,14 @@ class Executors:
         return cast(T, await self.reads.submit(Query(run)))
 
     async def read_messages(self, storage_id: int, addresses: Sequence[int]) -> list[Message]:
+        """Reads the messages that exist, with their bodies, in the reader's thread."""
         return cast(
             "list[Message]", await self.reads.submit(ReadBodies(storage_id, addresses), READ_WEIGHT * len(addresses))
         )
 
 
 def _connect_first(file: Path) -> sqlite3.Connection:
-    """Works even on a full disk, by giving up the reserve's space."""
+    """Opens the first connection. Works even on a full disk, by giving up the reserve's space."""
     try:
         return connect(file)
     except sqlite3.Error as error:

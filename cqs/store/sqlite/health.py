@@ -14,8 +14,8 @@ STUCK_S = 10.0
 
 
 def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
-    """The problem in words, "" = none; and whether writing is impossible altogether. Without space, deletes still
-    work."""
+    """Returns the store's problem in words, or "", and whether writing is impossible altogether. Without space, deletes
+    still work."""
     writer = executors.writer
     if writer.is_gone():
         return gone_text(file), True

@@ -42,18 +42,18 @@ _declarations = Definitions(Declarations)
 _data_keys = Definitions(DataKey)
 
 
-class HasThreads(Protocol):
-    """The owner of the file and its executors."""
+class HasExecutors(Protocol):
+    """Owns the open file, and offers the executors that read and write it."""
 
     @property
     def executors(self) -> Executors: ...
 
 
 class SqliteIdentities:
-    """An `IdentityStore` that uses the file and executors of a `SqliteStore` or an `IdentityFile`, which is opened
-    before it and closed after it."""
+    """Implements `IdentityStore` with the executors of a `SqliteStore` or an `IdentityFile`, which is opened before it
+    and closed after it."""
 
-    def __init__(self, store: HasThreads) -> None:
+    def __init__(self, store: HasExecutors) -> None:
         self._store = store
 
     async def open(self) -> None:
@@ -67,7 +67,7 @@ class SqliteIdentities:
         return await self._store.executors.read(_identities)
 
     async def synchronize(self) -> None:
-        """There is one copy."""
+        """Does nothing, since there is one copy."""
 
     async def save_account(self, account: Account) -> bool:
         return await self._store.executors.write(
@@ -99,8 +99,8 @@ class SqliteIdentities:
 
 
 class IdentityFile:
-    """The file of a `SqliteStore` that is not in use, opened only for its users and keys: without reading messages,
-    however many there are. Locked like a store."""
+    """Opens the file of a `SqliteStore` that is not in use, only for its users and keys. It reads no messages, and
+    locks the directory as a store does."""
 
     def __init__(self, path: Path) -> None:
         self._folder = DataDirectory(path)
@@ -108,7 +108,7 @@ class IdentityFile:
 
     @property
     def executors(self) -> Executors:
-        """Raises StoreUnavailable when it is not open."""
+        """The file's writer and reader. Raises StoreUnavailable when it is not open."""
         if self._executors is None:
             raise StoreUnavailable(CLOSED)
         return self._executors
@@ -127,7 +127,7 @@ class IdentityFile:
         await self._executors.open()
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Closes the file and unlocks the directory. Idempotent."""
         if self._executors is not None:
             await self._executors.close()
             self._executors = None
@@ -135,7 +135,7 @@ class IdentityFile:
 
 
 def read_identities(db: sqlite3.Connection) -> Identities:
-    """The records of a database that is open for reading only; none if it has no table for them yet."""
+    """Returns the records of a database that is open for reading only; none if it has no table for them yet."""
     has_table = db.execute("SELECT 1 FROM sqlite_master WHERE name = 'identities'").fetchone()
     return _identities(db) if has_table else Identities(version=0)
 
@@ -150,7 +150,7 @@ def update_records(db: sqlite3.Connection, records: Sequence[Record]) -> None:
 
 
 def count_unreadable(db: sqlite3.Connection, found: Identities) -> int:
-    """The accounts, users and keys that `read_identities` left out when it found these."""
+    """Counts the accounts, users and keys that `read_identities` left out when it found these."""
     if not found.version:
         return 0
     kinds = "'account', 'user', 'key', 'data key', 'sealing keys'"

@@ -29,7 +29,7 @@ _ATTRIBUTES = Message.__struct_fields__.index("attributes")
 
 
 class Reply(NamedTuple):
-    """The results of a batch, and the writer's state after it."""
+    """Carries the results of a batch, and the writer's state after it."""
 
     wal_pages: int
     is_reserve_spent: bool
@@ -39,24 +39,25 @@ class Reply(NamedTuple):
 
 
 def pack_jobs(jobs: Sequence[Job]) -> bytes:
-    """Raises pickle.PicklingError for work that is not a module-level function."""
+    """Serializes a batch for the writer process. Raises pickle.PicklingError for work that is not a module-level
+    function."""
     return marshal.dumps([_flat(job) for job in jobs])
 
 
 def unpack_jobs(data: bytes) -> list[Job]:
-    """The inverse of `pack_jobs`."""
+    """Restores the batch that `pack_jobs` serialized."""
     return [_job(flat) for flat in marshal.loads(data)]
 
 
 def pack_reply(reply: Reply) -> bytes:
-    """Packs None for the results when all of them are None."""
+    """Serializes a reply for the server. Packs None for the results when all of them are None."""
     results = reply.results
     is_any = results is not None and any(result is not None for result in results)
     return marshal.dumps((*reply[:-1], pickle.dumps(list(results or ())) if is_any else None))
 
 
 def unpack_reply(data: bytes) -> Reply:
-    """The inverse of `pack_reply`."""
+    """Restores the reply that `pack_reply` serialized."""
     wal_pages, is_reserve_spent, failing, results = marshal.loads(data)
     return Reply(wal_pages, is_reserve_spent, failing, None if results is None else pickle.loads(results))
 

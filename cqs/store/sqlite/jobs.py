@@ -21,22 +21,28 @@ WORK_PAGES = 4
 
 
 class Append(msgspec.Struct, frozen=True):
+    """Inserts messages, with their deduplication claims."""
+
     parts: Sequence[tuple[int, Sequence[Message]]]
     """Messages by storage id."""
     claims: Sequence[tuple[Key, Held]] = ()
 
 
 class Delete(msgspec.Struct, frozen=True):
+    """Deletes messages of any queue, with their leases."""
+
     addresses: Sequence[int]
 
 
 class Leases(msgspec.Struct, frozen=True):
+    """Stores leases, except where a message has one with a higher receive number."""
+
     leases: Sequence[Lease]
 
 
 class Work(msgspec.Struct, frozen=True):
-    """Anything else: `run` inside the commit, rolled back alone when it raises a CqsError. Must be a module-level
-    function or a `partial` of one: it may run in another process."""
+    """Runs any other write inside the commit, and is rolled back alone when it raises a CqsError. `run` must be a
+    module-level function or a `partial` of one: it may run in another process."""
 
     run: Callable[[sqlite3.Connection], object]
     wal_pages: int = WORK_PAGES
@@ -82,8 +88,8 @@ Result = TypeVar("Result")
 def run_batch(
     run: Callable[[Sequence[AnyJob]], Sequence[Result | Exception]], jobs: Sequence[AnyJob], report: Callable[[], None]
 ) -> Sequence[Result | Exception]:
-    """The results of `run(jobs)`. If that raises, the exception is every job's error; `report` is called while an
-    unexpected one is being handled."""
+    """Returns the results of `run(jobs)`. If that raises, the exception is every job's error; `report` is called while
+    an unexpected one is being handled."""
     try:
         return run(jobs)
     except CqsError as error:

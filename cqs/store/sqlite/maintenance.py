@@ -44,7 +44,8 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Maintenance:
-    """One task of the event loop between `start` and `stop`; woken by `commit_done` and `sweep`."""
+    """Checkpoints the WAL, deletes garbage and shrinks the file. It runs as one task of the event loop between `start`
+    and `stop`; woken by `commit_done` and `sweep`."""
 
     def __init__(self, executors: Executors) -> None:
         self._executors = executors
@@ -58,13 +59,14 @@ class Maintenance:
         self._task: asyncio.Task[None] | None = None
 
     def start(self, garbage: Collection[int], gone_claims: Sequence[int]) -> None:
-        """`garbage` are storage ids found at start, `gone_claims` ids of claims whose queues are gone."""
+        """Starts the background task. `garbage` are storage ids found at start, `gone_claims` ids of claims whose
+        queues are gone."""
         self._garbage.update(garbage)
         self._gone_claims = gone_claims
         self._task = asyncio.get_running_loop().create_task(self._run(), name="cqs-upkeep")
 
     async def stop(self) -> None:
-        """Leaves unfinished work to the next start. Idempotent."""
+        """Ends the task, and leaves unfinished work to the next start. Idempotent."""
         if self._task is not None:
             self._task.cancel()
             with suppress(asyncio.CancelledError):
@@ -73,13 +75,13 @@ class Maintenance:
         await asyncio.to_thread(self._thread.shutdown)
 
     def commit_done(self, jobs: int, waited_ns: int, took_ns: int) -> None:
-        """An observer of the group commit."""
+        """Wakes the task when the WAL is due for a checkpoint. The group commit calls it after each commit."""
         if self._writer.wal_pages >= WAL_PAGES_MAX and not self._wake.is_set():
             self._rest.clear()
             self._wake.set()
 
     def sweep(self, storage_ids: Sequence[int]) -> None:
-        """Messages of these storage ids are garbage."""
+        """Schedules the deletion of all messages of these storage ids."""
         if storage_ids:
             self._garbage.update(storage_ids)
             self._rest.clear()
@@ -139,7 +141,8 @@ class Maintenance:
             self._free_to_leave = limit // 2
 
     def _copy_wal(self) -> tuple[int, int]:
-        """In the checkpoint thread. Returns how many pages are free, and how many there are.
+        """Copies the WAL into the file, in the checkpoint thread. Returns how many pages are free, and how many there
+        are.
 
         SQLite before 3.51.3 corrupts the file if the WAL starts over just as a checkpoint begins (the "WAL-reset bug"):
 
@@ -163,7 +166,7 @@ class Maintenance:
         return counts
 
     async def _collect(self, storage_ids: Sequence[int]) -> None:
-        """One step. The storage ids stay garbage until nothing of them is found."""
+        """Deletes one batch of garbage. The storage ids stay garbage until nothing of them is found."""
         if keys := await self._executors.read(partial(find_garbage, storage_ids, GARBAGE_BATCH)):
             await self._write(partial(_delete, storage_ids, keys), unleased=keys)
         else:

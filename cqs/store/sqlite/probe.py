@@ -25,8 +25,8 @@ from cqs.topic import Topic
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The database of a data directory. `problem` says what is wrong with it; "" = nothing. `damaged` is as in
-    `count_contents`."""
+    """Describes the database of a data directory. `problem` says what is wrong with it; "" = nothing. `damaged` is as
+    in `count_contents`."""
 
     path: Path
     size_bytes: int
@@ -35,7 +35,8 @@ class ProbeResult:
 
 
 def look(folder: Path) -> ProbeResult | None:
-    """None when there is no database yet. Reads the whole file twice: a few seconds a GB."""
+    """Checks a directory's database for damage. Returns None if it has no database yet. Reads the whole file twice: a
+    few seconds a GB."""
     path = folder / FILE_NAME
     try:
         size = path.stat().st_size
@@ -54,7 +55,7 @@ def look(folder: Path) -> ProbeResult | None:
 
 
 def read_definitions(folder: Path) -> tuple[list[Queue], Identities, list[Topic]]:
-    """The queues, the identities and the topics; none if there is no database yet. Raises StoreUnavailable."""
+    """Returns the queues, the identities and the topics; none if there is no database yet. Raises StoreUnavailable."""
     path = folder / FILE_NAME
     if not os.path.exists(path):
         return [], Identities(version=0), []
@@ -76,7 +77,7 @@ def _connect(path: Path) -> sqlite3.Connection:
 def count_contents(
     connection: sqlite3.Connection, is_sound: Callable[[int, Message], bool] = lambda *_: True
 ) -> tuple[int, int, int]:
-    """The queues, their messages, and those of either that can't be read. Raises sqlite3.Error."""
+    """Counts the queues, their messages, and those of either that can't be read. Raises sqlite3.Error."""
     connection.text_factory = rows.decode_text
     connection.execute("BEGIN")
     try:
@@ -93,8 +94,8 @@ def count_contents(
 
 
 def find_problem(connection: sqlite3.Connection, *, check: Literal["quick_check", "integrity_check"] | None) -> str:
-    """Why a server could not use the database; "" = it could. `check` is the pragma that reads all its pages. Raises
-    sqlite3.Error."""
+    """Returns why a server could not use the database; "" if it could. `check` is the pragma that reads all its pages.
+    Raises sqlite3.Error."""
     if check and (found := [str(row[0]) for row in connection.execute(f"PRAGMA {check}(3)")]) != ["ok"]:
         return "; ".join(found)
     tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}

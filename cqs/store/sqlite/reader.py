@@ -29,13 +29,15 @@ _log = structlog.get_logger("cqs.store")
 
 @dataclass(slots=True, frozen=True)
 class ReadBodies:
+    """Asks the reader for whole messages of one queue, by address."""
+
     storage_id: int
     addresses: Sequence[int]
 
 
 @dataclass(slots=True, frozen=True)
 class Query:
-    """Any other read, taking a few milliseconds at most."""
+    """Asks the reader for any other read, taking a few milliseconds at most."""
 
     run: Callable[[sqlite3.Connection], object]
 
@@ -44,7 +46,7 @@ ReadJob = ReadBodies | Query
 
 
 class Reader:
-    """Belongs to one thread."""
+    """Runs batches of reads on its own connection, and records the damage that they meet. Belongs to one thread."""
 
     def __init__(self, connection: sqlite3.Connection, file: Path) -> None:
         self._db = connection
@@ -53,7 +55,7 @@ class Reader:
         self.damage = Damage()
 
     def run(self, jobs: Sequence[ReadJob]) -> list[object]:
-        """The body of the group commit."""
+        """Runs a batch, fetching the bodies of all its jobs together. Returns each job's result or error."""
         results: list[object] = [self._query(job) if isinstance(job, Query) else None for job in jobs]
         reads = [(place, job) for place, job in enumerate(jobs) if isinstance(job, ReadBodies)]
         if reads:
@@ -87,7 +89,8 @@ class Reader:
             return failure
 
     def _may_have(self, storage_id: int, address: int) -> bool:
-        """A caller may name the address of another queue's message, and may then delete what is recorded as damaged."""
+        """Returns whether the address may belong to this queue. A caller may name the address of another queue's
+        message, and may then delete what is recorded as damaged."""
         try:
             return any(one.address == address for one in scans.read_page(storage_id, address, 1, False, self._db))
         except sqlite3.DatabaseError as error:
@@ -96,7 +99,7 @@ class Reader:
             return True
 
     def _messages(self, keys: Iterable[int], damaged: set[int]) -> dict[tuple[int, int], Message]:
-        """Adds the keys of those that can't be read to `damaged`."""
+        """Reads messages by their keys. Adds the keys of those that can't be read to `damaged`."""
         wanted = list(keys)
         try:
             found = self._rows(wanted)
@@ -134,7 +137,7 @@ class Reader:
 
 
 def describe(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Stored]:
-    """For a `Query`: the messages that exist, without leases."""
+    """Returns the messages that exist, without contents and leases, as a `Query`."""
     keys = list(map(ids.key_of, addresses))
     cursors = sql.over_ids(connection, f"{_WITHOUT_LEASE} AND id IN", keys, first=(storage_id,))
     found = {one.address: one for cursor in cursors for one in starmap(rows.describe, cursor)}
@@ -142,14 +145,15 @@ def describe(storage_id: int, addresses: Sequence[int], connection: sqlite3.Conn
 
 
 def filter_stored(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> set[int]:
-    """For a `Query`: the addresses whose messages exist."""
+    """Returns the addresses whose messages exist, as a `Query`."""
     select, keys = "SELECT id, tail FROM messages WHERE queue = ? AND id IN", list(map(ids.key_of, addresses))
     cursors = sql.over_ids(connection, select, keys, first=(storage_id,))
     return {ids.pack(key, tail) for cursor in cursors for key, tail in cursor}.intersection(addresses)
 
 
 def read_leases(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Lease | None]:
-    """For a `Query`: the last lease of each message that has one. A purge leaves leases behind for a while."""
+    """Returns the last lease of each message, or None for one without, as a `Query`. A purge leaves leases behind for a
+    while."""
     keys = [ids.key_of(address) for address in addresses]
     columns = "id, hidden_until_ms, receive_count, first_receive_ms, receive_number"
     select = f"SELECT {columns} FROM leases JOIN messages USING (id) WHERE queue = ? AND id IN"
@@ -160,7 +164,7 @@ def read_leases(storage_id: int, addresses: Sequence[int], connection: sqlite3.C
 
 
 def highest_address(connection: sqlite3.Connection) -> int:
-    """For a `Query`: no message, claim or lease is above it."""
+    """Returns an address that no message, claim or lease exceeds, as a `Query`."""
     (key,) = connection.execute(
         "SELECT max(coalesce(m, 0), coalesce(c, 0), coalesce(l, 0)) FROM"
         " (SELECT (SELECT max(id) FROM messages) m, (SELECT max(id) FROM claims) c, (SELECT max(id) FROM leases) l)"

@@ -32,8 +32,9 @@ _WITHOUT_CONTENTS = rows.COLUMNS.replace("checksum, meta, body", "-1, NULL, x''"
 
 
 def salvage(source: sqlite3.Connection, file: Path, target_uri: str, opened: ExitStack) -> None:
-    """`source` reads `file`; the target is empty. The files stay open in `opened`, which must outlast `source`: closing
-    one would drop SQLite's locks. Raises OSError; sqlite3.Error if the list of tables or the target fails."""
+    """Copies every readable row into the target. `source` reads `file`; the target is empty. The files stay open in
+    `opened`, which must outlast `source`: closing one would drop SQLite's locks. Raises OSError; sqlite3.Error if the
+    list of tables or the target fails."""
     source.execute("BEGIN")
     parts = source.execute(_LIST_PARTS).fetchall()
     (page_bytes,) = source.execute("PRAGMA page_size").fetchone()
@@ -63,7 +64,7 @@ def _insert(target: sqlite3.Connection, table: str, row: Sequence[Any]) -> None:
 
 
 def _read_index(source: sqlite3.Connection) -> Iterator[Sequence[Any]]:
-    """Up to its first damaged page. An older file has no index."""
+    """Yields the messages that the index lists, up to its first damaged page. An older file has no index."""
     try:
         yield from source.execute(
             f"SELECT {_WITHOUT_CONTENTS} FROM messages INDEXED BY messages_by_queue ORDER BY queue"
@@ -74,7 +75,7 @@ def _read_index(source: sqlite3.Connection) -> Iterator[Sequence[Any]]:
 
 
 def _read_bounds(file: BinaryIO, start: int, gap_bytes: int, page_bytes: int) -> Iterator[int]:
-    """The first id of each leaf. A leaf lists the places of its cells, which begin with a length and an id."""
+    """Yields the first id of each leaf. A leaf lists the places of its cells, which begin with a length and an id."""
     for offset in range(start, os.fstat(file.fileno()).st_size, page_bytes + gap_bytes):
         page = os.pread(file.fileno(), page_bytes, offset)
         count = int.from_bytes(page[3:5]) if page.startswith(_LEAF) else 0
@@ -86,7 +87,8 @@ def _read_bounds(file: BinaryIO, start: int, gap_bytes: int, page_bytes: int) ->
 
 
 def _read_varint(page: bytes, start: int) -> tuple[int, int]:
-    """The number, and where it ends: seven bits of each byte up to one below 128, and all eight of the ninth."""
+    """Returns the number, and where it ends: seven bits of each byte up to one below 128, and all eight of the
+    ninth."""
     number = size = 0
     for size, byte in enumerate(page[start : start + 9], 1):
         number = number << 8 | byte if size == 9 else number << 7 | byte & 0x7F
@@ -108,7 +110,8 @@ def _read_by_id(source: sqlite3.Connection, table: str, bounds: Sequence[int]) -
 
 
 def _read_from_both_ends(source: sqlite3.Connection, table: str) -> list[Sequence[Any]]:
-    """A cursor reads one row ahead, and loses it at an error. A function gets them all."""
+    """Reads a table from each end up to the damage. A cursor reads one row ahead, and loses it at an error. A function
+    gets them all."""
     found: list[Sequence[Any]] = []
     source.create_function("keep", -1, lambda *row: found.append(row))
     columns = source.execute("SELECT name, pk FROM pragma_table_info(?) ORDER BY cid", (table,)).fetchall()
@@ -119,7 +122,7 @@ def _read_from_both_ends(source: sqlite3.Connection, table: str) -> list[Sequenc
 
 
 def _fetch(source: sqlite3.Connection, select: str, *values: int) -> Sequence[Any] | None:
-    """The first row; None if there is none, or the file can't be read there."""
+    """Returns the first row; None if there is none, or the file can't be read there."""
     try:
         return next(iter(source.execute(select, values).fetchall()), None)
     except (sqlite3.DatabaseError, MemoryError) as error:  # A damaged length can ask for any amount.

@@ -24,7 +24,7 @@ _FROM_START = "WHERE queue = ?1 AND id >= ?2 AND (id > ?2 OR tail >= ?3) ORDER B
 def read_page(
     storage_id: int, start: int, limit: int, has_leases: bool, connection: sqlite3.Connection
 ) -> list[Stored]:
-    """The first `limit` messages from the address `start` on."""
+    """Returns the first `limit` messages from the address `start` on."""
     select = f"{_WITH_LEASES if has_leases else _WITHOUT_LEASES} {_FROM_START}"
     found = connection.execute(select, (storage_id, ids.key_of(start), ids.tail_of(start), limit))
     return [rows.describe(*row) for row in found]
@@ -40,8 +40,8 @@ def find_oldest(starts: Sequence[tuple[int, Sequence[int], int]], connection: sq
 
 
 def read_last_sequences(connection: sqlite3.Connection) -> dict[int, int]:
-    """For each storage id that has messages. For the start only: it also walks the table, to find a damaged page or a
-    message that no scan would return. Raises sqlite3.Error."""
+    """Returns the highest sequence number for each storage id that has messages. For the start only: it also walks the
+    table, to find a damaged page or a message that no scan would return. Raises sqlite3.Error."""
     found = connection.execute("SELECT queue, max(sequence), count(*) FROM messages GROUP BY queue").fetchall()
     (stored,) = connection.execute("SELECT count(*) FROM messages NOT INDEXED").fetchone()
     if stored != sum(count for _, _, count in found):
@@ -52,6 +52,6 @@ def read_last_sequences(connection: sqlite3.Connection) -> dict[int, int]:
 
 
 def find_garbage(storage_ids: Sequence[int], limit: int, connection: sqlite3.Connection) -> list[int]:
-    """The ids of up to `limit` messages of these storage ids."""
+    """Returns the ids of up to `limit` messages of these storage ids."""
     select = f"SELECT id FROM messages WHERE queue IN ({','.join('?' * len(storage_ids))}) LIMIT ?"
     return [key for (key,) in connection.execute(select, (*storage_ids, limit))]

@@ -104,8 +104,8 @@ _INDEXING_BYTES = 200
 
 
 def connect(path: Path, *, is_new: bool = False) -> sqlite3.Connection:
-    """A connection for use by one thread at a time, in explicit transactions. Writes nothing unless the file `is_new`,
-    so that it works on a full disk. Raises sqlite3.Error."""
+    """Opens a connection for use by one thread at a time, in explicit transactions. Writes nothing unless the file
+    `is_new`, so that it works on a full disk. Raises sqlite3.Error."""
     connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=256)
     try:
         for pragma in (
@@ -166,8 +166,9 @@ def create_or_check(connection: sqlite3.Connection, path: Path) -> None:
 
 
 def add_index(connection: sqlite3.Connection, path: Path) -> str:
-    """For an older file. Returns why it could not, or "". On a full disk the server must still start, and the index
-    must not take the space that deletes need: without it, scans are right but read the table."""
+    """Adds the index by queue to an older file that lacks it. Returns why it could not, or "". On a full disk the
+    server must still start, and the index must not take the space that deletes need: without it, scans are right but
+    read the table."""
     if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages_by_queue'").fetchone():
         return ""
     (count,) = connection.execute("SELECT count(*) FROM messages").fetchone()
@@ -185,7 +186,8 @@ def add_index(connection: sqlite3.Connection, path: Path) -> str:
 
 
 def raise_version(connection: sqlite3.Connection, version: int) -> None:
-    """Before the first row of this format is stored, or in the same transaction."""
+    """Sets the schema version, unless it is higher. Call it before the first row of this format is stored, or in the
+    same transaction."""
     connection.execute("UPDATE meta SET value = ? WHERE name = 'schema_version' AND value < ?", (version, version))
 
 

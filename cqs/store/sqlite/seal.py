@@ -17,13 +17,13 @@ _READ_BYTES = 1 << 20
 
 
 def add_seal(file: BinaryIO) -> None:
-    """`file` is open for writing. Raises OSError."""
+    """Appends the checksum to a backup that is open for writing. Raises OSError."""
     with open(file.name, "rb") as reading:
         file.write(_make_seal(reading, file.seek(0, os.SEEK_END)))
 
 
 def check_seal(path: Path) -> bool | None:
-    """Whether the file is as it was written; None = it has no checksum. Raises OSError."""
+    """Returns whether the file is as it was written; None if it has no checksum. Raises OSError."""
     size = path.stat().st_size
     if not size % _PAGE_BYTES_MIN:
         return None

@@ -55,7 +55,7 @@ def over_ids(
 
 
 def present(connection: sqlite3.Connection, table: str, storage_id: int, addresses: Sequence[int]) -> set[int]:
-    """Those of the addresses that the queue has in `table`, `messages` or `claims`."""
+    """Returns those of the addresses that the queue has in `table`, `messages` or `claims`."""
     found: set[int] = set()
     select = f"SELECT id, tail FROM {table} WHERE queue = ? AND id IN"
     for cursor in over_ids(connection, select, [ids.key_of(address) for address in addresses], first=(storage_id,)):

@@ -37,7 +37,8 @@ _log = structlog.get_logger("cqs.store")
 
 
 class SqliteStore:
-    """A `LocalStore` in a data directory. Belongs to one event loop; can be opened once."""
+    """Implements `LocalStore` with the SQLite file of a data directory. Belongs to one event loop; can be opened
+    once."""
 
     rows = 1
     reads_confirm = True
@@ -63,7 +64,7 @@ class SqliteStore:
 
     @property
     def executors(self) -> Executors:
-        """Raises StoreUnavailable when the store is closed."""
+        """The file's writer and reader. Raises StoreUnavailable when the store is closed."""
         if not self._is_open or self._executors is None:
             raise StoreUnavailable(CLOSED)
         return self._executors
@@ -115,7 +116,7 @@ class SqliteStore:
         self._folder.give_up()
 
     async def read_clock(self) -> ClockState:
-        """Older versions store none: then it is the time of the newest message."""
+        """Returns the clock's saved state. Older versions store none: then it is the time of the newest message."""
         state = await self.executors.read(catalog.read_clock)
         return state if state.now_ms else ClockState(ids.ms_of(await self.highest_address()))
 
@@ -123,7 +124,7 @@ class SqliteStore:
         await self.executors.write(partial(catalog.save_clock, state=state))
 
     async def list_nonempty(self) -> list[int] | None:
-        """As found at the start, until a message is added."""
+        """Returns the storage ids that had messages at the start, or None once a message has been added."""
         return self._nonempty
 
     async def highest_address(self) -> int:
@@ -179,8 +180,8 @@ class SqliteStore:
         self._claims.release(addresses)
 
     async def _find_stored(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        """Which of the claimed addresses were stored: a claim is written in its message's commit, and outlives the
-        message."""
+        """Returns which of the claimed addresses were stored: a claim is written in its message's commit, and outlives
+        the message."""
         return await self.executors.read(lambda db: sql.present(db, "claims", storage_id, addresses))
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:

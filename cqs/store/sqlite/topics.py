@@ -19,7 +19,7 @@ def list_all(connection: sqlite3.Connection) -> list[Topic]:
 
 
 def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
-    """Their deduplication ids are no garbage."""
+    """Returns the storage ids of all topics, whose deduplication ids are no garbage."""
     rows = connection.execute(f"{_SELECT} WHERE subscription = ''")
     return {topic.storage_id for topic in topic_rows.decode_all(rows)}
 
@@ -36,7 +36,8 @@ def read_version(key: TopicName, connection: sqlite3.Connection) -> int:
 
 
 def plan_replacement(old: Topic | None, new: Topic | None) -> Callable[[sqlite3.Connection], bool]:
-    """The work holds only the rows that change, since it is copied to the writer's process."""
+    """Returns the work that creates, changes or deletes a topic. The work holds only the rows that change, since it is
+    copied to the writer's process."""
     topic = new or old
     assert topic is not None
     version = old.version if old else 0
@@ -81,7 +82,8 @@ def replace_signing_key(old: str, new: str, connection: sqlite3.Connection) -> b
 
 @contextmanager
 def _erasing(connection: sqlite3.Connection) -> Iterator[None]:
-    """What is replaced may be a secret in the clear, which would stay in the file's free space."""
+    """Makes SQLite overwrite what the block deletes. What is replaced may be a secret in the clear, which would stay in
+    the file's free space."""
     connection.execute("PRAGMA secure_delete=ON")
     try:
         yield

@@ -49,8 +49,8 @@ _INSERT_CLAIMS = "INSERT OR REPLACE INTO claims (id, queue, tail, sequence, expi
 
 
 class LeasedIds:
-    """The messages that may have a lease row, so that a delete looks for one only there: most messages are deleted
-    before their lease is written (`cqs.store.lease_buffer`), and looking costs as much as deleting.
+    """Tracks the messages that may have a lease row, so that a delete looks for one only there: most messages are
+    deleted before their lease is written (`cqs.store.lease_buffer`), and looking costs as much as deleting.
 
     Always a superset: an id is added before its row is written and removed after the row's deletion is committed.
     Beyond LEASED_IDS_MAX nothing is tracked any more, and every delete looks, for the rest of the process's life.
@@ -67,12 +67,12 @@ class LeasedIds:
             self._bound()
 
     def among(self, keys: list[int]) -> list[int]:
-        """Those that may have a row."""
+        """Returns those of the ids that may have a lease row."""
         known = self._ids
         return keys if known is None else [one for one in keys if one in known]
 
     def discard(self, keys: Iterable[int]) -> None:
-        """The deletion of their rows is committed."""
+        """Forgets ids once the deletion of their rows is committed."""
         if self._ids is not None:
             self._ids.difference_update(keys)
 
@@ -82,7 +82,8 @@ class LeasedIds:
 
 
 class Writer:
-    """Belongs to one thread, except `wal_pages`, `is_reserve_spent` and `failing`, which any thread may read."""
+    """Writes each batch of jobs to the file in one transaction. Belongs to one thread, except `wal_pages`,
+    `is_reserve_spent` and `failing`, which any thread may read."""
 
     def __init__(self, connection: sqlite3.Connection, file: Path) -> None:
         self._db = connection
@@ -103,7 +104,7 @@ class Writer:
         self._is_append_failing = False
 
     def run(self, jobs: Sequence[Job]) -> list[Result | Exception]:
-        """The group commit's work."""
+        """Commits a batch, in parts if the disk is full or a page is damaged. Returns each job's result or error."""
         if self.is_gone():
             return [StoreUnavailable(gone_text(self._file))] * len(jobs)
         if self.reserve.is_spent:
@@ -127,7 +128,7 @@ class Writer:
         return self.reserve.is_spent
 
     def is_gone(self) -> bool:
-        """Whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
+        """Returns whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
         return identify_file(self._file) != self._opened
 
     def _attempt(self, jobs: Sequence[Job]) -> list[Result | Exception]:
@@ -148,7 +149,8 @@ class Writer:
         return plan.results
 
     def _attempt_alone(self, job: Job) -> Result | Exception:
-        """SQLite can't delete a row whose chain of pages is broken. The other messages of that job are deleted."""
+        """Commits one job by itself. SQLite can't delete a row whose chain of pages is broken. The other messages of
+        that job are deleted."""
         (result,) = self._attempt([job])
         if isinstance(result, Damaged) and isinstance(job, Delete) and (half := len(job.addresses) // 2):
             self._attempt_alone(Delete(job.addresses[:half]))
@@ -198,7 +200,7 @@ class Writer:
                 self._check_known(plan, chunk)
 
     def _check_known(self, plan: Plan, chunk: Sequence[rows.Row]) -> None:
-        """Some ids existed already: fine if the address is the same, which makes it a retry."""
+        """Fails the jobs whose ids belong to other messages. An id with the same address is a retry, and is fine."""
         for row in chunk:
             found = self._db.execute("SELECT tail FROM messages WHERE id = ?", (row[0],)).fetchone()
             if found != (row[2],):
@@ -275,8 +277,8 @@ class Writer:
         return True
 
     def _trim(self, pages: int) -> Exception | None:
-        """Uses executescript, since execute would stop after the first page: the pragma returns one row without columns
-        per page."""
+        """Returns free pages to the disk. Uses executescript, since execute would stop after the first page: the pragma
+        returns one row without columns per page."""
         try:
             self._db.executescript(f"PRAGMA incremental_vacuum({pages})")
         except sqlite3.Error as error:

@@ -40,8 +40,8 @@ _Done = Callable[[Sequence[object]], None]
 
 
 class WriterProcess:
-    """An `Executor`. Belongs to one event loop, except `wal_pages`, `is_reserve_spent` and `failing`, which any thread
-    may read."""
+    """Passes the group commit's batches to a child process, and starts another if that dies. Belongs to one event loop,
+    except `wal_pages`, `is_reserve_spent` and `failing`, which any thread may read."""
 
     def __init__(self, file: Path, lock: int) -> None:
         """`lock` is the descriptor of the data directory's lock."""
@@ -61,11 +61,11 @@ class WriterProcess:
 
     @property
     def pid(self) -> int | None:
-        """None when there is no process."""
+        """The writer's process id, or None if there is no process."""
         return None if self._child is None else self._child.pid
 
     def is_gone(self) -> bool:
-        """Whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
+        """Returns whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
         return identify_file(self._file) != self._opened
 
     async def open(self) -> None:
@@ -96,8 +96,8 @@ class WriterProcess:
             await child.close(STOP_S_MAX)
 
     def _start(self) -> Child:
-        """Raises StoreUnavailable. A process that began now on a replaced file would write to it, with a log that
-        belongs to the other, and one on a deleted file would make an empty one."""
+        """Starts the process, or raises StoreUnavailable. A process that began now on a replaced file would write to
+        it, with a log that belongs to the other, and one on a deleted file would make an empty one."""
         if self.is_gone():
             raise StoreUnavailable(gone_text(self._file))
         self._is_ready, self._trouble = False, None

@@ -28,7 +28,7 @@ _READ_BYTES = 1 << 18
 
 
 def serve(link: socket.socket, file: Path) -> None:
-    """Serves until the other end closes."""
+    """Commits each batch that arrives and sends its results back, until the other end closes."""
     try:
         check_writable(file)
         writer = Writer(connect(file), file)
@@ -51,8 +51,9 @@ def _answer(link: socket.socket, reply: Reply) -> None:
 
 
 def _bind_quickly() -> None:
-    """For each bytes and None that it binds, sqlite3 searches an adapter, which takes five times as long as binding
-    when there is none. Adapters hold for a whole process, so only this one gets them."""
+    """Registers adapters that change nothing, to speed up binding. For each bytes and None that it binds, sqlite3
+    searches an adapter, which takes five times as long as binding when there is none. Adapters hold for a whole
+    process, so only this one gets them."""
     for kind in (bytes, type(None)):
         sqlite3.register_adapter(kind, lambda value: value)
 

@@ -44,27 +44,28 @@ SEQUENCES_KEPT = 10_000
 
 
 class ClaimBatcher:
-    """Belongs to one event loop."""
+    """Combines a queue's concurrent claims into one conditional write. Belongs to one event loop."""
 
     def __init__(self, session: Session, takeovers: InDoubtResolver, clock: Clock) -> None:
         self._session = session
-        self._takeovers = takeovers
+        self._resolver = takeovers
         self._clock = clock
-        self._lines: dict[tuple[int, int], list[Call]] = {}
+        self._waiting: dict[tuple[int, int], list[Call]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._last: dict[int, int | None] = {}
 
     async def claim(self, call: Call) -> list[Claim] | Refused:
-        """Raises StoreUnavailable; any claims it may have made expire."""
+        """Returns the call's claims, or why it must wait and ask again. Raises StoreUnavailable; any claims that it may
+        have made then expire."""
         loop = asyncio.get_running_loop()
         call.answer = loop.create_future()
         key = (call.queue.shard_uid, call.queue.generation)
-        line = self._lines.get(key)
-        if line is None:
-            self._lines[key] = [call]
+        waiting = self._waiting.get(key)
+        if waiting is None:
+            self._waiting[key] = [call]
             loop.call_soon(self._start, key)
         else:
-            line.append(call)
+            waiting.append(call)
         return await call.answer
 
     def _start(self, key: tuple[int, int]) -> None:
@@ -73,10 +74,10 @@ class ClaimBatcher:
         task.add_done_callback(self._tasks.discard)
 
     async def _run(self, key: tuple[int, int]) -> None:
-        line = self._lines[key]
-        while line:
-            batch = _next_batch(line)
-            one = _Round(self._session, self._takeovers, self._clock, self._last, batch)
+        waiting = self._waiting[key]
+        while waiting:
+            batch = _next_batch(waiting)
+            one = _Round(self._session, self._resolver, self._clock, self._last, batch)
             try:
                 await one.run()
             except Exception as error:  # Even a bug concerns only the calls that wait, not those that come later.
@@ -85,13 +86,13 @@ class ClaimBatcher:
                         call.answer.set_exception(error)
             if one.stand_back_s:
                 await asyncio.sleep(one.stand_back_s)
-        del self._lines[key]
+        del self._waiting[key]
         while len(self._last) > SEQUENCES_KEPT:
             del self._last[next(iter(self._last))]
 
 
 class _Round:
-    """One batch of calls of one queue, until each has its answer."""
+    """Retries one batch of calls of one queue, until each has its answer."""
 
     def __init__(
         self,
@@ -102,7 +103,7 @@ class _Round:
         calls: list[Call],
     ) -> None:
         self._session = session
-        self._takeovers = takeovers
+        self._resolver = takeovers
         self._clock = clock
         self._last = last
         self._queue = calls[0].queue
@@ -159,7 +160,7 @@ class _Round:
         if not keys:
             return
         found = await rows.read(self._session, self._queue, list(keys))
-        confirmed, notices = await self._takeovers.seen(self._queue, [one.address for one in found.values()])
+        confirmed, notices = await self._resolver.seen(self._queue, [one.address for one in found.values()])
         settling, now_ms = confirmed | notices.keys(), self._clock.now_ms()
         self._refuse({key for key, one in found.items() if one.address not in settling and _is_young(one, now_ms)})
 
@@ -184,7 +185,7 @@ class _Round:
     async def _look(self, plan: Plan) -> None:
         """Finds out what is in the way, and refuses the calls that have to wait for it."""
         found = await rows.read(self._session, self._queue, list(plan.takes))
-        confirmed, notices = await self._takeovers.seen(self._queue, [one.address for one in found.values()])
+        confirmed, notices = await self._resolver.seen(self._queue, [one.address for one in found.values()])
         self._confirmed |= confirmed - notices.keys()
         now_ms = self._clock.now_ms()
         self._old = {}
@@ -198,7 +199,7 @@ class _Round:
             elif one.address not in notices and _is_young(one, now_ms):
                 waited_for.add(key)
             else:
-                ruling = await self._takeovers.rule(self._queue, one.address, request.address)
+                ruling = await self._resolver.rule(self._queue, one.address, request.address)
                 if ruling is Ruling.FENCED:
                     self._old[key] = one
                 elif ruling is Ruling.UNDECIDED:
@@ -218,13 +219,13 @@ def _is_young(claim: Found, now_ms: int) -> bool:
     return now_ms < min(claim.claimed_ms + PENDING_MS, claim.expires_ms)
 
 
-def _next_batch(line: list[Call]) -> list[Call]:
+def _next_batch(waiting: list[Call]) -> list[Call]:
     count = taken = 0
-    for call in line:
+    for call in waiting:
         count += len(call.wanted)
         if taken and count > CLAIMS_MAX:
             break
         taken += 1
-    batch = line[:taken]
-    del line[:taken]
+    batch = waiting[:taken]
+    del waiting[:taken]
     return batch

@@ -61,7 +61,7 @@ FINAL = 0
 
 
 class Ruling(Enum):
-    """What was decided about a message."""
+    """Says what was decided about a message."""
 
     STORED = 1
     FENCED = 2
@@ -69,7 +69,8 @@ class Ruling(Enum):
 
 
 class InDoubtResolver:
-    """Belongs to one event loop."""
+    """Decides whether a FIFO message of unknown outcome is delivered or fenced off, never both. Belongs to one event
+    loop."""
 
     def __init__(self, session: Session, messages: Messages, clock: Clock) -> None:
         self._session = session
@@ -78,8 +79,8 @@ class InDoubtResolver:
         self._written = count()
 
     async def seen(self, queue: Queue, addresses: Sequence[int]) -> tuple[set[int], dict[int, Found]]:
-        """Those that are confirmed, and those with a notice. In this order: a read confirmation is on a quorum, and no
-        notice that is put up after that becomes final."""
+        """Returns the addresses that are confirmed, and then the notices of those that have one. In this order: a read
+        confirmation is on a quorum, and no notice that is put up after that becomes final."""
         confirmed = await self._messages.confirmed(queue.storage_id, addresses)
         return confirmed, await self._notices(queue, addresses)
 
@@ -97,7 +98,8 @@ class InDoubtResolver:
         return await self._rule_once(queue, address, by)
 
     async def _rule_once(self, queue: Queue, address: int, by: int) -> Ruling:
-        """A token is the taker's address with another tail. Takers with equal keys share a notice, which is safe."""
+        """Makes one attempt of `rule`. A token is the taker's address with another tail. Takers with equal keys share a
+        notice, which is safe."""
         confirmed, notices = await self.seen(queue, [address])
         notice = notices.get(address)
         if notice is None and confirmed:
@@ -119,7 +121,7 @@ class InDoubtResolver:
         return await self._fence(queue, address)
 
     async def certain(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
-        """Those of the messages found in the store that will not be fenced off any more. Idempotent. Raises
+        """Returns those of the messages found in the store that will not be fenced off any more. Idempotent. Raises
         StoreUnavailable, OutcomeUnknown."""
         young = self._young(addresses)
         if not young:
@@ -134,8 +136,8 @@ class InDoubtResolver:
         return set(addresses) - {address for address, is_kept in zip(doubtful, are_kept, strict=True) if not is_kept}
 
     async def seek(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """Messages that count as stored and that a quorum did not find, if all replicas answer in time: one may have
-        the message alone, and it is copied to the others. Most such messages have been deleted. Never raises."""
+        """Returns messages that count as stored and that a quorum did not find, if all replicas answer in time: one may
+        have the message alone, and it is copied to the others. Most such messages have been deleted. Never raises."""
         young = self._young(addresses)
         with contextlib.suppress(CqsError, TimeoutError):
             return await with_timeout(SEEK_S, self._messages.read(queue.storage_id, young, REPLICAS))

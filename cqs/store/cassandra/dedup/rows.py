@@ -30,7 +30,7 @@ Id = tuple[str, str]
 
 
 class Found(NamedTuple):
-    """A stored claim."""
+    """Holds a claim as it was read from its row."""
 
     address: int
     sequence: int
@@ -39,7 +39,7 @@ class Found(NamedTuple):
 
 
 class Take(NamedTuple):
-    """A request about to be granted. `old`: the claim it replaces."""
+    """Describes a claim that is about to be written. `old` is the claim that it replaces."""
 
     request: Wanted
     sequence: int
@@ -76,7 +76,7 @@ def give_up(queue: Queue, key: Id, address: int) -> Write:
 
 
 def last_sequence(rows: Sequence[Named], known: int | None) -> int | None:
-    """The last sequence according to the rows of a refused batch; `known` if they do not contain it."""
+    """Returns the last sequence according to the rows of a refused batch; `known` if they do not contain it."""
     for row in rows:
         if row.get("last_sequence") is not None:
             return int(row["last_sequence"])
@@ -84,13 +84,13 @@ def last_sequence(rows: Sequence[Named], known: int | None) -> int | None:
 
 
 async def keys_in(session: Session, queue: Queue, scope: str) -> list[Id]:
-    """The ids with a claim in this scope."""
+    """Returns the ids with a claim in this scope."""
     pages = session.pages(cql.CLAIMS_IN_SCOPE, (queue.shard_uid, queue.generation, scope))
     return [(scope, dedup_id) async for page in pages for (dedup_id,) in page]
 
 
 async def read(session: Session, queue: Queue, keys: Sequence[Id]) -> dict[Id, Found]:
-    """The claims that exist."""
+    """Returns the claims that exist."""
     rows: list[cql.Row] = []
     for asked in cql.split_keys(keys):
         rows += await session.read(cql.READ_CLAIMS, (queue.shard_uid, queue.generation, asked))
@@ -101,15 +101,15 @@ async def read(session: Session, queue: Queue, keys: Sequence[Id]) -> dict[Id, F
 
 
 class Refused(Enum):
-    """Why a call got nothing."""
+    """Says who holds a deduplication id for which a call has to wait."""
 
     BY_THIS_PROCESS = 1
     BY_ANOTHER_NODE = 2
 
 
 class Call:
-    """The claims one caller requests. `has_waited`: another node held one of them when it last asked. `is_in_doubt`:
-    a write of them had no answer, so other nodes may see them even if the call is refused."""
+    """Holds the claims one caller requests. `has_waited`: another node held one of them when it last asked.
+    `is_in_doubt`: a write of them had no answer, so other nodes may see them even if the call is refused."""
 
     __slots__ = ("answer", "has_waited", "is_in_doubt", "queue", "wanted", "window_ms")
 
@@ -123,7 +123,7 @@ class Call:
 
 
 class Plan:
-    """The conditional batch that would grant the requests of all calls, and their answers if it is applied."""
+    """Builds the conditional batch that would grant the requests of all calls, and their answers if it is applied."""
 
     def __init__(
         self,
@@ -146,8 +146,8 @@ class Plan:
         self._now_ms = now_ms
 
     def add(self, call: Call) -> None:
-        """Skips a call that wants an id that another call of the batch takes, or took in an attempt without an answer.
-        That message is not stored yet, and may never be."""
+        """Adds a call's claims to the batch. Skips a call that wants an id that another call of the batch takes, or
+        took in an attempt without an answer. That message is not stored yet, and may never be."""
         own = {request.address for request in call.wanted}
         for request in call.wanted:
             key = (request.scope, request.dedup_id)

@@ -44,7 +44,7 @@ POLL_S_MIN, POLL_S_MAX = 0.05, 0.5
 
 
 class _Pending:
-    """A new claim of this process whose message is not stored yet."""
+    """Tracks a new claim of this process whose message is not stored yet."""
 
     __slots__ = ("address", "append_ended", "claimed_ms", "is_doubtful", "key", "queue", "settling", "window_ms")
 
@@ -61,11 +61,12 @@ class _Pending:
 
 
 class Claims:
-    """Belongs to one event loop."""
+    """Claims deduplication ids in Cassandra, and tracks this process's claims until they are settled. Belongs to one
+    event loop."""
 
     def __init__(self, session: Session, takeovers: InDoubtResolver, clock: Clock) -> None:
         self._session = session
-        self._takeovers = takeovers
+        self._resolver = takeovers
         self._clock = clock
         self._claimer = ClaimBatcher(session, takeovers, clock)
         self._pending: dict[tuple[int, Id], _Pending] = {}
@@ -74,11 +75,12 @@ class Claims:
         """These stay pending beyond their window, or `end_append` could not tell how late they are."""
 
     def __len__(self) -> int:
-        """How many claims of this process are pending."""
+        """Returns how many claims of this process are pending."""
         return len(self._by_address)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        """See `MessageStore.claim`. A claim is as old as the first write that may have made it:
+        """Claims deduplication ids, as `MessageStore.claim` describes. A claim is as old as the first write that may
+        have made it:
 
         node A                                       node B, same id
         claims: applied, but no answer; pauses       fences A's address, takes over
@@ -136,8 +138,8 @@ class Claims:
         return None
 
     def begin_append(self, addresses: Sequence[int]) -> int:
-        """Call before the messages are stored. Returns how long confirmations must live, in seconds; 0 = write none.
-        Raises StoreUnavailable when a claim is so old that another node may be taking it over."""
+        """Marks the claims whose messages are about to be stored. Returns how long confirmations must live, in seconds;
+        0 writes none. Raises StoreUnavailable when a claim is so old that another node may be taking it over."""
         window_ms = 0
         for address in addresses:
             pending = self._by_address.get(address)
@@ -152,11 +154,12 @@ class Claims:
         return (window_ms + CONFIRMED_MARGIN_MS) // 1_000 if window_ms else 0
 
     async def end_append(self, addresses: Sequence[int]) -> None:
-        """The messages are stored. Raises OutcomeUnknown when that took so long that they may have been fenced off."""
+        """Ends the pending claims of messages that are now stored. Raises OutcomeUnknown when that took so long that
+        they may have been fenced off."""
         held = [pending for address in addresses if (pending := self._by_address.get(address)) is not None]
         oldest_ms = min((pending.claimed_ms for pending in held), default=self._clock.now_ms())
         if self._clock.now_ms() - oldest_ms > PENDING_MS - SKEW_MS_MAX:
-            certain = await self._takeovers.certain(held[0].queue, [pending.address for pending in held])
+            certain = await self._resolver.certain(held[0].queue, [pending.address for pending in held])
             if len(certain) < len(held) or any(map(self._is_over, held)):
                 raise OutcomeUnknown(
                     "Storing the message took so long that another send with the same deduplication id may "
@@ -166,7 +169,8 @@ class Claims:
             self._forget(pending)
 
     def doubt(self, addresses: Sequence[int]) -> None:
-        """It is unknown whether the messages are stored: the next caller that wants the id asks the store."""
+        """Marks the claims of messages that may or may not be stored. The next caller that wants such an id asks the
+        store."""
         self._appending.difference_update(addresses)
         for address in addresses:
             pending = self._by_address.get(address)
@@ -203,7 +207,7 @@ class Claims:
         if self._is_over(pending):
             self._forget(pending)
             return
-        ruling = await self._takeovers.rule(pending.queue, pending.address, pending.address)
+        ruling = await self._resolver.rule(pending.queue, pending.address, pending.address)
         if ruling is Ruling.UNDECIDED:
             raise StoreUnavailable(
                 "It is not known yet whether an earlier send with this deduplication id was stored. Nothing "

@@ -29,7 +29,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Breaker:
-    """Belongs to one event loop."""
+    """Rejects calls at once while Cassandra answers nothing, and probes until it does. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -45,33 +45,34 @@ class Breaker:
         self._now_s = now_s
         self._pause = pause
         self._answered_s = now_s()
-        self._is_on = False
+        self._is_open = False
         self._probing: asyncio.Task[None] | None = None
 
     def check(self) -> None:
         """Raises StoreUnavailable while Cassandra is silent."""
-        if self._is_on:
+        if self._is_open:
             silent_s = self._now_s() - self._answered_s
             raise StoreUnavailable(
                 f"Cassandra at {self._place}: no request was answered for {silent_s:.0f} s. Nothing was written."
             )
 
     def answered(self) -> None:
-        """A request that needs a quorum was answered just now."""
+        """Closes the breaker, since a request that needs a quorum was answered just now."""
         self._answered_s = self._now_s()
-        if self._is_on:
-            self._is_on = False
+        if self._is_open:
+            self._is_open = False
             _log.info("store_answers", place=self._place)
 
     def unanswered(self, began_s: float, silent_s_min: float) -> None:
-        """A call that began then has ended without an answer. `silent_s_min`: what is shorter is no silence."""
+        """Records that a call which began at `began_s` got no answer. Opens the breaker if Cassandra has been silent
+        for `silent_s_min` since then."""
         silent_s = self._now_s() - max(began_s, self._answered_s)
-        if self._is_on or silent_s < silent_s_min:
+        if self._is_open or silent_s < silent_s_min:
             return
-        self._is_on = True
+        self._is_open = True
         _log.warning("store_silent", place=self._place, silent_s=round(silent_s, 1))
         if self._probing is None or self._probing.done():
-            self._probing = asyncio.create_task(self._end())
+            self._probing = asyncio.create_task(self._probe_until_closed())
 
     async def close(self) -> None:
         """Sends no more probes. Idempotent."""
@@ -79,8 +80,8 @@ class Breaker:
             self._probing.cancel()
             await asyncio.gather(self._probing, return_exceptions=True)
 
-    async def _end(self) -> None:
-        while self._is_on:
+    async def _probe_until_closed(self) -> None:
+        while self._is_open:
             try:
                 await self._probe()
             except CqsError:

@@ -37,7 +37,8 @@ class _Waiter:
 
 
 class ByteBudget:
-    """Belongs to one event loop. Needs no task. A request that exceeds a limit by itself is sent alone."""
+    """Limits the bytes in flight, and lets the queues that wait take turns. Belongs to one event loop. Needs no task. A
+    request that exceeds a limit by itself is sent alone."""
 
     def __init__(self, limit: int | CongestionWindow, now_s: Callable[[], float] = time.monotonic) -> None:
         self._limit = limit
@@ -52,14 +53,15 @@ class ByteBudget:
         return self._limit if isinstance(self._limit, int) else self._limit.size
 
     def check(self, queue: Hashable) -> None:
-        """For a new call. Raises StoreBehind while the queue has too many waiting, or one older than BEHIND_S."""
+        """Admits or refuses a new call. Raises StoreBehind while the queue has too many waiting, or one older than
+        BEHIND_S."""
         waiters = self._waiters.get(queue)
         if waiters and (len(waiters) >= WAITERS_MAX or self._now_s() - waiters[0].since_s >= BEHIND_S):
             raise StoreBehind(_BEHIND)
 
     async def acquire(self, queue: Hashable, measure: Callable[[], int], since_s: float, wait_s: float) -> int:
-        """Returns the bytes that the caller now holds and must release: what `measure` said at its turn, above 0.
-        `since_s`: when its call began. Raises StoreBehind after `wait_s`."""
+        """Waits for the queue's turn and for room. Returns the bytes that the caller now holds and must release: what
+        `measure` said at its turn, above 0. `since_s`: when its call began. Raises StoreBehind after `wait_s`."""
         if not self._waiters and self._fits_share(queue, size := measure()) and self._fits_total(size):
             self._add(queue, size)
             return size
@@ -77,6 +79,7 @@ class ByteBudget:
         return waiter.granted.result()
 
     def release(self, queue: Hashable, size: int) -> None:
+        """Gives back acquired bytes, and admits the waiters that now fit."""
         self._add(queue, -size)
         if self._waiters and isinstance(self._limit, CongestionWindow):
             self._limit.grow(size)
@@ -92,7 +95,8 @@ class ByteBudget:
         self._grant()
 
     def _grant(self) -> None:
-        """A queue that has its share is passed over. Any other keeps its turn, or small requests could starve it."""
+        """Admits waiters while they fit. A queue that has its share is passed over. Any other keeps its turn, or small
+        requests could starve it."""
         while True:
             for queue, waiters in self._waiters.items():
                 if self._fits_share(queue, size := waiters[0].measure()):

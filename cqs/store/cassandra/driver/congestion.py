@@ -26,7 +26,7 @@ PERIOD_S = 300.0
 
 
 class CongestionWindow:
-    """`size` is in bytes."""
+    """Adapts `size`, the bytes of large messages that may be in flight, to the latency of small writes."""
 
     def __init__(self) -> None:
         self.size = WINDOW_MIN

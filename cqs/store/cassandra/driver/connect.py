@@ -85,7 +85,7 @@ def make_cluster(
     suspects: Set[Any] = frozenset(),
     excluded: Set[Any] = frozenset(),
 ) -> Cluster:
-    """The driver's cluster, not yet connected. `connections`: the class that serves its sockets; by default the
+    """Returns the driver's cluster, not yet connected. `connections`: the class that serves its sockets; by default the
     driver's own thread. `reaches_all`: connects to every node, including those of other data centres that no profile
     uses. `suspects`: the hosts that are asked last, at any moment. `excluded`: those that are not asked."""
     profile = partial(_profile, options, suspects, excluded)
@@ -155,9 +155,10 @@ def _profile(
 
 
 def list_hosts(cluster: Cluster, refusals: Mapping[str, str]) -> tuple[StoreHost, ...]:
-    """By data centre and address. Queries no host: one of them notifies the driver of changes, and for hosts it has
-    connections to, the driver knows by itself whether they answer. A host whose connection broke is not asked any more,
-    but the driver calls it down only when one of its two threads has time, which may be after the outage."""
+    """Returns the hosts that the driver knows, sorted by data centre and address. Queries no host: one of them notifies
+    the driver of changes, and for hosts it has connections to, the driver knows by itself whether they answer. A host
+    whose connection broke is not asked any more, but the driver calls it down only when one of its two threads has
+    time, which may be after the outage."""
     sessions = tuple(cluster.sessions)
     found = [
         StoreHost(
@@ -174,8 +175,8 @@ def list_hosts(cluster: Cluster, refusals: Mapping[str, str]) -> tuple[StoreHost
 
 
 def is_half_down(session: Session, datacenter: str) -> bool:
-    """Whether half of that data centre's hosts or more are down, as `list_hosts` would tell. Cheap enough for each
-    request."""
+    """Returns whether half of that data centre's hosts or more are down, as `list_hosts` would tell. Cheap enough for
+    each request."""
     down = [_is_down(session, host) for host in session.cluster.metadata.all_hosts() if host.datacenter == datacenter]
     return 2 * sum(down) >= len(down) > 0
 
@@ -190,7 +191,8 @@ def _get_local(cluster: Cluster) -> str:
 
 
 def _list_replicated(cluster: Cluster, keyspace: str) -> list[str]:
-    """The data centres that have hosts, and replicas of the keyspace; empty if it is not replicated by data centre."""
+    """Returns the data centres that have hosts, and replicas of the keyspace; empty if it is not replicated by data
+    centre."""
     found = cluster.metadata.keyspaces.get(keyspace)
     copies = getattr(found and found.replication_strategy, "dc_replication_factors", {})
     return sorted({host.datacenter for host in cluster.metadata.all_hosts() if copies.get(host.datacenter)})
@@ -200,8 +202,9 @@ PER_NODE_S = 10.0
 
 
 class ClusterConnection:
-    """Belongs to one event loop. Calls raise StoreUnavailable, never a driver's error. `reaches_all`: connects to the
-    nodes of all data centres, and `connect` waits for each of them."""
+    """Connects the driver to a ring, runs unprepared CQL, and reconnects when all addresses have changed. Belongs to
+    one event loop. Calls raise StoreUnavailable, never a driver's error. `reaches_all`: connects to the nodes of all
+    data centres, and `connect` waits for each of them."""
 
     def __init__(self, options: Options, *, reaches_all: bool = False) -> None:
         self._options = options
@@ -257,7 +260,7 @@ class ClusterConnection:
         self._cluster, self._session = session.cluster, session
 
     def _pools(self) -> dict[Any, Any]:
-        """By host of this data centre, the driver's pool; None if it has no open one. Empty when closed."""
+        """Returns, by host of this data centre, the driver's pool; None if it has no open one. Empty when closed."""
         if self._cluster is None:
             return {}
         session, here = self._opened(), self.datacenter
@@ -265,7 +268,7 @@ class ClusterConnection:
         return {host: None if _is_down(session, host) else session._pools.get(host) for host in hosts}
 
     def _reconnect_soon(self) -> None:
-        """A request has found no node."""
+        """Starts looking for new addresses, after a request has found no node."""
         if self._cluster is not None and (self._reconnecting is None or self._reconnecting.done()):
             self._reconnecting = asyncio.create_task(self._reconnect())
 
@@ -299,7 +302,7 @@ class ClusterConnection:
             raise translate_error(error, Kind.READ, self._place) from error
 
     async def ask_each(self, cql: str) -> dict[str, list[tuple[Any, ...]] | Exception]:
-        """`ask` of each known node, by address; for a node that did not answer, the reason instead. Only for a session
+        """Runs the CQL on each known node. Returns by address its rows, or why it did not answer. Only for a session
         that reaches all: any other may have no connection to some nodes."""
         session = self._opened()
         assert self._cluster is not None and self._reaches_all
@@ -315,11 +318,11 @@ class ClusterConnection:
         return {str(host.address): answer for host, answer in zip(hosts, answers, strict=True)}
 
     def hosts(self) -> tuple[StoreHost, ...]:
-        """As the driver knows them now; queries no host. Empty when closed."""
+        """Returns the hosts as the driver knows them now; queries no host. Empty when closed."""
         return list_hosts(self._cluster, self._describe_faults()) if self._cluster is not None else ()
 
     def _describe_faults(self) -> dict[str, str]:
-        """By address, what is wrong with a host's configuration."""
+        """Returns, by address, what is wrong with a host's configuration."""
         cluster, keyspace = self._opened().cluster, self._options.keyspace
         replicated = _list_replicated(cluster, keyspace)
         misplaced = {
@@ -336,7 +339,7 @@ class ClusterConnection:
         return self._cluster is not None and is_half_down(self._opened(), self.datacenter)
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Shuts the driver down. Idempotent."""
         cluster, self._cluster, self._session = self._cluster, None, None
         if self._reconnecting is not None:
             self._reconnecting.cancel()

@@ -63,7 +63,7 @@ Unpackable = (struct.error, TypeError, ValueError, AttributeError)
 
 
 class Request(NamedTuple):
-    """A request without its frame's header, in the form that the driver's connections send."""
+    """Holds a request without its frame's header, in the form that the driver's connections send."""
 
     opcode: int
     body: bytes
@@ -76,7 +76,7 @@ class Request(NamedTuple):
 
 
 class Packer:
-    """Of one prepared statement. Its methods raise one of `Unpackable`."""
+    """Encodes the values of one prepared statement. Its methods raise one of `Unpackable`."""
 
     __slots__ = ("_count", "_key_places", "_packs", "id")
 
@@ -90,18 +90,20 @@ class Packer:
         assert len(self._key_places) > 1
 
     def values(self, values: Sequence[object]) -> bytes:
+        """Returns the bound values as the protocol encodes them."""
         pairs = zip(self._packs, values, strict=True)
         return self._count + b"".join(
             [_UNSET if value is UNSET else _NULL if value is None else pack(value) for pack, value in pairs]
         )
 
     def partition_key(self, values: Sequence[object]) -> bytes:
-        """As Cassandra hashes it: each column as a length of two bytes, the value, and a zero."""
+        """Returns the partition key as Cassandra hashes it: each column as a length of two bytes, the value, and a
+        zero."""
         return b"".join([self._packs[place](values[place])[2:] + b"\0" for place in self._key_places])
 
 
 def build_request(writes: Sequence[tuple[Packer, Sequence[object]]], consistency: int, now_us: int) -> Request:
-    """One write alone, several as an unlogged batch. `now_us` is the timestamp of those that have none."""
+    """Encodes one write alone, several as an unlogged batch. `now_us` is the timestamp of those that have none."""
     if len(writes) == 1:
         packer, values = writes[0]
         options = _options(consistency, _HAS_VALUES | _HAS_TIMESTAMP)
@@ -118,7 +120,7 @@ BYTES_MAX = 256 << 10
 
 
 class Attempt(Enum):
-    """What became of an attempt. SENT: it may or may not take effect."""
+    """Says what became of an attempt. SENT: it may or may not take effect."""
 
     DONE = "done"
     SENT = "sent"
@@ -126,7 +128,8 @@ class Attempt(Enum):
 
 
 class DirectWriter:
-    """Belongs to the event loop of `reactor`."""
+    """Sends a write's first attempt straight to a replica, without the driver's costly request objects. Belongs to the
+    event loop of `reactor`."""
 
     def __init__(
         self,
@@ -180,7 +183,7 @@ class DirectWriter:
             timer.cancel()
 
     def _pool_of(self, partition_key: bytes) -> Any:
-        """The driver's pool of the partition's last live replica here; None if there is none."""
+        """Returns the driver's pool of the partition's last live replica here; None if there is none."""
         for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
             if self._excluded and host in self._excluded:
                 continue
@@ -201,7 +204,7 @@ class DirectWriter:
 
 
 def classify_response(answer: object) -> Attempt:
-    """What a node's answer, or the error of its connection, says about a write."""
+    """Returns what a node's answer, or the error of its connection, says about a write."""
     if isinstance(answer, ResultMessage):
         return Attempt.DONE
     is_refused = isinstance(answer, PreparedQueryNotFound) or (

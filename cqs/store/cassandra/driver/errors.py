@@ -52,7 +52,7 @@ _WRONG_LOGIN = "user or password is wrong."
 
 
 class TooMuchToRead(StoreUnavailable):
-    """A read met more tombstones than the server allows, or timed out (possibly for other reasons)."""
+    """Raised when a read met more tombstones than the server allows, or timed out (possibly for other reasons)."""
 
     def __init__(self, text: str, *, is_timeout: bool = False) -> None:
         super().__init__(text)
@@ -60,8 +60,8 @@ class TooMuchToRead(StoreUnavailable):
 
 
 def translate_error(error: Exception, kind: Kind, place: str, *, was_sent: bool = False) -> CqsError:
-    """The error to raise `from error`. `place`: where Cassandra should be, for the text. `was_sent`: it was also sent
-    in an earlier attempt or to another node, and the outcome of that is unknown."""
+    """Returns the error to raise `from error`. `place`: where Cassandra should be, for the text. `was_sent`: it was
+    also sent in an earlier attempt or to another node, and the outcome of that is unknown."""
     if isinstance(error, CqsError):
         return error
     text = f"Cassandra at {place}: {describe_error(error)}"
@@ -75,7 +75,7 @@ def translate_error(error: Exception, kind: Kind, place: str, *, was_sent: bool 
 
 
 def was_never_sent(error: Exception, kind: Kind = Kind.WRITE) -> bool:
-    """Whether it is certain that nothing was written."""
+    """Returns whether it is certain that nothing was written."""
     if isinstance(error, NoHostAvailable):
         return all(_is_harmless(one, kind) for one in _per_host(error))
     return _is_harmless(error, kind)
@@ -92,14 +92,14 @@ def _per_host(error: NoHostAvailable) -> list[object]:
 
 
 def reason_of_node(error: Exception) -> str:
-    """One line: why the only node that was asked did not answer."""
+    """Returns one line: why the only node that was asked did not answer."""
     if isinstance(error, NoHostAvailable) and (reasons := _per_host(error)):
         return "there is no connection to it." if _NO_POOL in str(reasons[0]) else str(reasons[0])
     return describe_error(error)
 
 
 def describe_error(error: Exception) -> str:
-    """The reason, in one line."""
+    """Returns the reason, in one line."""
     if isinstance(error, NoHostAvailable):
         return _reason_of_all({describe_error(one) for one in _per_host(error) if isinstance(one, Exception)})
     if isinstance(error, Unavailable):
@@ -117,7 +117,7 @@ def describe_error(error: Exception) -> str:
 
 
 def _reason_of_all(reasons: set[str]) -> str:
-    """A node that refuses the password has answered."""
+    """Combines the reasons of all nodes into one line. A node that refuses the password has answered."""
     if reasons == {_WRONG_LOGIN}:
         return _WRONG_LOGIN
     what = "no node can be used" if _WRONG_LOGIN in reasons else "no node answers"

@@ -43,13 +43,14 @@ NODES_MIN = 3
 
 
 class GivenUp(OperationTimedOut):  # type: ignore[misc]
-    """A conditional write was not waited for any longer. Unlike a timeout, it does not say that the next will fail."""
+    """Raised when a conditional write was not waited for any longer. Unlike a timeout, it does not say that the next
+    will fail."""
 
 
 class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
-    """The driver's order of coordinators, replicas first, with the suspects moved to its end. A query with the
-    attribute `may_ask` skips the hosts for which that function is false when their turn comes. No query goes to a
-    host in `excluded`."""
+    """Keeps the driver's order of coordinators, replicas first, with the suspects moved to its end. A query with the
+    attribute `may_ask` skips the hosts for which that function is false when their turn comes. No query goes to a host
+    in `excluded`."""
 
     def __init__(self, datacenter: str, suspects: Set[Any], excluded: Set[Any] = frozenset()) -> None:
         super().__init__(DCAwareRoundRobinPolicy(datacenter))
@@ -73,7 +74,8 @@ class _Conditional(NamedTuple):
 
 
 class FailureDetector:
-    """Belongs to the event loop of `reactor`."""
+    """Pings the nodes while requests wait, and marks as suspects those that do not answer. Belongs to the event loop of
+    `reactor`."""
 
     def __init__(
         self,
@@ -97,7 +99,7 @@ class FailureDetector:
         self._watching: asyncio.Task[None] | None = None
 
     def watch(self) -> None:
-        """A request is about to wait."""
+        """Starts the pings, unless they run. Call it when a request is about to wait."""
         if self._watching is None:
             self._watching = asyncio.create_task(self._watch())
 
@@ -139,11 +141,11 @@ class FailureDetector:
             for host, ping in pings.items():
                 if not ping.done():
                     self._suspects.add(host)
-                    ping.add_done_callback(partial(self._acquit, host))
+                    ping.add_done_callback(partial(self._clear_suspicion, host))
             self._give_up()
 
     def _ping(self, pool: Any) -> asyncio.Future[bool]:
-        """True when the node sends anything, False when its connection ends."""
+        """Pings a node. The future becomes True when the node sends anything, and False when its connection ends."""
         ping: asyncio.Future[bool] = self._reactor.loop.create_future()
 
         def answered(answer: object) -> None:
@@ -155,7 +157,7 @@ class FailureDetector:
             ping.set_result(False)
         return ping
 
-    def _acquit(self, host: Any, _: object) -> None:
+    def _clear_suspicion(self, host: Any, _: object) -> None:
         self._suspects.discard(host)
 
     def _give_up(self) -> None:

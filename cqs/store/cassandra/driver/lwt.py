@@ -23,8 +23,9 @@ ATTEMPTS_MAX = 3
 async def decide(
     session: Session, writes: Sequence[Write], is_ours: Callable[[], Awaitable[bool]], *, needs_all: bool = False
 ) -> tuple[bool, Decision]:
-    """Whether this call's writes are in effect, and the last answer. `is_ours` is called only after an attempt without
-    an answer. `needs_all`: this data centre never decides alone. Raises StoreUnavailable, OutcomeUnknown."""
+    """Makes a conditional write, and retries it a few times if its outcome is unknown. Returns whether this call's
+    writes are in effect, and the last answer. `is_ours` is called only after an attempt without an answer. `needs_all`:
+    this data centre never decides alone. Raises StoreUnavailable, OutcomeUnknown."""
     for attempt in range(ATTEMPTS_MAX):
         try:
             decision = await (session.decide(writes) if needs_all else _decided(session, writes))

@@ -10,7 +10,7 @@ from cqs.util.resolver import RESOLVER, Unresolved
 
 
 async def resolve_hosts(options: Options) -> tuple[tuple[str, ...], dict[str, Unresolved]]:
-    """The hosts' addresses, in order; and by host that has none, the reason."""
+    """Returns the hosts' addresses, in order; and by host that has none, the reason."""
     addresses, failures = list[str](), dict[str, Unresolved]()
     RESOLVER.keep(options.hosts)
     for host in options.hosts:
@@ -22,7 +22,7 @@ async def resolve_hosts(options: Options) -> tuple[tuple[str, ...], dict[str, Un
 
 
 def find_certificate_name(options: Options, address: str) -> str:
-    """The name that the certificate of the node at this address must have. Blocks."""
+    """Returns the name that the certificate of the node at this address must have. Blocks."""
     if options.tls_name:
         return options.tls_name
     for host in options.hosts:

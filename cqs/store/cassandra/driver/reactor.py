@@ -59,7 +59,7 @@ class LoopTimer:
             callback()
 
     def cancel(self) -> None:
-        """Idempotent."""
+        """Prevents the callback. Idempotent."""
         self._callback = None
         handle, self._handle = self._handle, None
         if handle is not None and self._reactor.is_in_loop():
@@ -67,7 +67,7 @@ class LoopTimer:
 
 
 class LoopConnection(CheckedConnection):
-    """One socket to one node. `build_connection_class` makes the class for a loop."""
+    """Serves, in the event loop, one socket to one node. `build_connection_class` makes the class for a loop."""
 
     loop: ClassVar[asyncio.AbstractEventLoop]
     thread: ClassVar[int]
@@ -116,7 +116,7 @@ class LoopConnection(CheckedConnection):
 
     @classmethod
     def is_in_loop(cls) -> bool:
-        """Whether the caller runs in the loop's thread."""
+        """Returns whether the caller runs in the loop's thread."""
         return threading.get_ident() == cls.thread
 
     @classmethod
@@ -131,7 +131,8 @@ class LoopConnection(CheckedConnection):
 
     @classmethod
     def tell(cls, outcome: T | Exception, waiter: asyncio.Future[T]) -> None:
-        """`settle`, from the loop, where answers arrive, or from a thread of the driver, which gives requests up."""
+        """Completes the future from any thread: the loop's, where answers arrive, or the driver's, which gives requests
+        up."""
         if cls.is_in_loop():
             settle(waiter, outcome)
         else:
@@ -139,7 +140,7 @@ class LoopConnection(CheckedConnection):
 
     @classmethod
     def create_timer(cls, timeout: float, callback: Callable[[], object]) -> LoopTimer:
-        """The interface that the driver requires."""
+        """Starts a timer in the event loop, for the driver."""
         return LoopTimer(cls, timeout, callback)
 
     def push(self, data: bytes) -> None:
@@ -155,7 +156,8 @@ class LoopConnection(CheckedConnection):
             self.soon(self._flush)
 
     def close(self) -> None:
-        """Callers that wait for an answer get ConnectionShutdown. May be called from any thread. Idempotent."""
+        """Closes the socket. Callers that wait for an answer get ConnectionShutdown. May be called from any thread.
+        Idempotent."""
         with self.lock:
             if self.is_closed:
                 return
@@ -230,13 +232,14 @@ class LoopConnection(CheckedConnection):
 def build_connection_class(
     loop: asyncio.AbstractEventLoop, certificate_name: Callable[[str], str] = str
 ) -> type[LoopConnection]:
-    """The class of connections that the running loop serves. Must be called in its thread."""
+    """Returns the class of connections that the running loop serves. Must be called in its thread."""
     own = {"loop": loop, "thread": threading.get_ident(), "certificate_name": certificate_name, "refusals": {}}
     return type("LoopConnection", (LoopConnection,), own)
 
 
 def _describe_refusal(error: Exception) -> str:
-    """Empty if the error is neither about the password nor about TLS. The driver keeps only the text of the latter."""
+    """Returns why a node refused the password or TLS, or "" for any other error. Of a TLS error the driver keeps only
+    the text."""
     if isinstance(error, AuthenticationFailed):
         return "" if _PASSWORDS_UNREAD in str(error) else "user or password is wrong."
     found = _TLS_ERROR.search(str(error))

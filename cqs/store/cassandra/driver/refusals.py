@@ -25,7 +25,7 @@ _NO_RULE = re.compile("Unable to perform authorization|Key length of")
 
 
 def is_refusal(error: object) -> bool:
-    """Whether a coordinator refused the request by its rules, and so before it had any effect."""
+    """Returns whether a coordinator refused the request by its rules, and so before it had any effect."""
     return isinstance(error, InvalidRequest | Unauthorized) and not _NO_RULE.search(str(error))
 
 
@@ -37,7 +37,8 @@ class _Refusal:
 
 
 class Refusals:
-    """Hosts are given by address, and a batch by its first statement. Belongs to one event loop."""
+    """Remembers which statements each host has refused lately, and why. Hosts are given by address, and a batch by its
+    first statement. Belongs to one event loop."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -47,7 +48,7 @@ class Refusals:
         return bool(self._found)
 
     def record(self, address: str, statement: Statement, error: Exception) -> None:
-        """Keeps the first reason, since later ones may differ in their numbers."""
+        """Records a refusal. Keeps the first reason, since later ones may differ in their numbers."""
         known = self._found.get((address, statement))
         what = f"{statement.cql.split()[0]} on the table {_TABLE.findall(statement.cql)[0]}"
         text = known.text if known else f"it refuses {what}: {describe_error(error)}"
@@ -58,7 +59,7 @@ class Refusals:
             known.lasts_s = QUIET_S
 
     def describe(self) -> dict[str, str]:
-        """By host, its oldest refusal. Forgets those that are over."""
+        """Returns, by host, its oldest refusal. Forgets those that are over."""
         now_s = self._now_s()
         self._found = {key: one for key, one in self._found.items() if now_s - one.last_s < one.lasts_s}
         return {address: one.text for (address, _), one in reversed(self._found.items())}

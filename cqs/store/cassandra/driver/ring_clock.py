@@ -28,7 +28,8 @@ VOTE_S, SKEWED_VOTE_S = 60.0, 5.0
 
 
 class _Reading(NamedTuple):
-    """The bounds of a host's lead over this node's monotonic clock. A slow answer widens them, and so proves less."""
+    """Holds the bounds of a host's lead over this node's monotonic clock. A slow answer widens them, and so proves
+    less."""
 
     low_s: float
     high_s: float
@@ -38,7 +39,8 @@ class _Reading(NamedTuple):
 
 
 class RingClock:
-    """Times are seconds since 1970. Belongs to one event loop."""
+    """Tells the time on which most hosts agree, and keeps those that differ from coordinating. Times are seconds since
+    1970. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -60,7 +62,7 @@ class RingClock:
         """By host, what is wrong with its clock, in the words of when it was found."""
 
     async def read(self, hosts: Collection[Any]) -> float:
-        """The time of these hosts. Raises StoreUnavailable."""
+        """Returns the time of these hosts. Raises StoreUnavailable."""
         if self._now_s() - self._voted_s >= (SKEWED_VOTE_S if self.skewed else VOTE_S):
             await self.vote(hosts)
         reading = await self._take_reading(None)
@@ -96,11 +98,12 @@ class RingClock:
 
     async def _take_reading(self, host: Any) -> _Reading:
         began_s = self._now_s()
-        told_s = await self._ask(host)
-        return _Reading(told_s - self._now_s(), told_s - began_s)
+        host_s = await self._ask(host)
+        return _Reading(host_s - self._now_s(), host_s - began_s)
 
 
 def _describe(ahead_s: float) -> str:
-    """The time of a running Cassandra never goes back: it stands still until the corrected clock has caught up."""
+    """Says how far a host's clock is off, and what to do. The time of a running Cassandra never goes back: it stands
+    still until the corrected clock has caught up."""
     side, then = ("ahead of", ", and restart that node") if ahead_s > 0 else ("behind", "")
     return f"its clock is {abs(ahead_s):.0f} s {side} the other Cassandra nodes'. Synchronize it{then}."

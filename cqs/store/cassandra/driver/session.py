@@ -71,7 +71,8 @@ def _is_large(writes: Sequence[Write]) -> bool:
 
 
 class Session(ClusterConnection):
-    """A link with prepared requests. Calls raise StoreUnavailable, and writes also OutcomeUnknown."""
+    """Runs prepared statements on a ring, with retries, deadlines and a circuit breaker. Calls raise StoreUnavailable,
+    and writes also OutcomeUnknown."""
 
     def __init__(self, options: Options, now_s: Callable[[], float] = time.monotonic) -> None:
         super().__init__(options)
@@ -98,7 +99,7 @@ class Session(ClusterConnection):
         await self._ring_clock.vote(self._pools())
 
     async def prepare_more(self, wanted: Sequence[Statement]) -> None:
-        """Raises StoreUnavailable."""
+        """Prepares these statements too. Raises StoreUnavailable."""
         session = self._opened()
         texts = [statements.qualified(statement.cql, self._options.keyspace) for statement in wanted]
 
@@ -115,7 +116,8 @@ class Session(ClusterConnection):
             raise translate_error(error, Kind.READ, self._place) from error
 
     def _use(self, session: DriverSession) -> None:
-        """Prepared statements outlast a driver: it prepares again those that a node does not know."""
+        """Switches to a new session of the driver. Prepared statements outlast a driver: it prepares again those that a
+        node does not know."""
         super()._use(session)
         if self._prepared:
             self._direct_writer = DirectWriter(
@@ -134,7 +136,7 @@ class Session(ClusterConnection):
         return self._refusals.describe() | clocks | super()._describe_faults()
 
     async def close(self) -> None:
-        """Callers that wait get StoreUnavailable. Idempotent."""
+        """Closes the connections. Callers that wait get StoreUnavailable. Idempotent."""
         self._direct_writer = None
         detector, self._detector = self._detector, None
         if detector is not None:
@@ -145,9 +147,9 @@ class Session(ClusterConnection):
             settle(waiter, StoreUnavailable(CLOSED))
 
     async def read(self, statement: Statement, values: Sequence[object], profile: str = PLAIN) -> list[Row]:
-        """All rows of a query that limits their number itself, or that returns few. READ_NOW gives the time on
+        """Returns all rows of a query that limits their number itself, or that returns few. READ_NOW gives the time on
         which most hosts agree."""
-        self._admitted([Write(statement, values)])
+        self._admit([Write(statement, values)])
         if statement is statements.READ_NOW:
             return [(datetime.fromtimestamp(await self._ring_clock.read(self._pools()), UTC),)]
         make = partial(self._bound, statement, values)
@@ -166,7 +168,7 @@ class Session(ClusterConnection):
     async def pages(
         self, statement: Statement, values: Sequence[object] = (), profile: str = PLAIN
     ) -> AsyncIterator[list[Row]]:
-        """The rows of an unbounded query, PAGE_ROWS at a time."""
+        """Yields the rows of an unbounded query, PAGE_ROWS at a time."""
         paging_state: bytes | None = None
 
         def make() -> Any:
@@ -175,20 +177,21 @@ class Session(ClusterConnection):
             return bound
 
         while True:
-            self._admitted([Write(statement, values)])
+            self._admit([Write(statement, values)])
             answer = await self._call(Kind.READ, statement, make, profile, paging_state, tries=1)
             yield answer.rows
             if (paging_state := answer.paging_state) is None:
                 return
 
     async def all(self, statement: Statement, values: Sequence[object] = (), profile: str = PLAIN) -> list[Row]:
-        """All pages of a query."""
+        """Returns all pages of a query."""
         return [row async for page in self.pages(statement, values, profile) for row in page]
 
     async def write(self, writes: Sequence[Write], since_s: float | None = None) -> None:
-        """Durable when it returns. Several: an unlogged batch for one partition key, hence atomic. `since_s`: when the
-        first caller began to wait, by this session's clock; now if None."""
-        profile = PLAIN if statements.MESSAGES.isdisjoint(self._admitted(writes)) else MESSAGES
+        """Writes the statements, and returns once that is durable. Several must have one partition key: they go as an
+        unlogged batch, which is then atomic. `since_s` is when the first caller began to wait, by this session's clock;
+        now if None."""
+        profile = PLAIN if statements.MESSAGES.isdisjoint(self._admit(writes)) else MESSAGES
         if self._is_timing or _is_large(writes):
             await self._write(writes, profile, since_s)
             return
@@ -221,8 +224,8 @@ class Session(ClusterConnection):
         )
 
     async def write_everywhere(self, write: Write) -> None:
-        """Durable in every data centre when it returns."""
-        self._admitted([write])
+        """Makes a write that is durable in every data centre when it returns."""
+        self._admit([write])
         await self._call(Kind.WRITE, write.statement, partial(self._bound, *write), EVERYWHERE, tries=1)
 
     @property
@@ -231,17 +234,17 @@ class Session(ClusterConnection):
         return not self._options.is_each
 
     async def decide(self, writes: Sequence[Write], *, is_here: bool = False) -> Decision:
-        """A conditional write, or several in one partition that are applied all or none. On OutcomeUnknown, retry.
-        `is_here`: this data centre decides alone, also about the catalogue; only where it `may_decide_alone`."""
-        profile = DECIDE if statements.CATALOGUE.isdisjoint(self._admitted(writes)) or is_here else CATALOGUE
+        """Makes a conditional write, or several in one partition that are applied all or none. On OutcomeUnknown,
+        retry. `is_here`: this data centre decides alone, also about the catalogue; only where it `may_decide_alone`."""
+        profile = DECIDE if statements.CATALOGUE.isdisjoint(self._admit(writes)) or is_here else CATALOGUE
         make = partial(self._joined, writes, is_idempotent=False)
         answer = await self._call(Kind.DECIDE, writes[0].statement, make, profile, tries=1)
         found = [row for row in answer.rows if len(row) > 1]
         return Decision(True, []) if answer.rows[0]["[applied]"] else Decision(False, found)
 
-    def _admitted(self, asked: Sequence[Write]) -> list[Statement]:
-        """Their statements. Raises StoreUnavailable while Cassandra is silent, and when too many requests are
-        outstanding, except for vital ones."""
+    def _admit(self, asked: Sequence[Write]) -> list[Statement]:
+        """Admits a request, and returns its statements. Raises StoreUnavailable while Cassandra is silent, and when too
+        many requests are outstanding, except for vital ones."""
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._silence.check()
@@ -289,8 +292,8 @@ class Session(ClusterConnection):
         since_s: float | None = None,
         was_sent: bool = False,
     ) -> _Answer:
-        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of a direct
-        attempt, whose time is taken from the first of these."""
+        """Makes up to `tries` attempts, each as long as `_left_s` allows. `began_s` and `was_sent` describe an earlier
+        direct attempt, whose time is taken from the first of these."""
         now_s = self._now_s()
         began_s = began_s or now_s
         left_s = max(RETRY_S_MIN, min(self._left_s(began_s, since_s), self._request_s - (now_s - began_s)))
@@ -320,7 +323,8 @@ class Session(ClusterConnection):
         return min(self._request_s, since_s + share * self._request_s - self._now_s())
 
     async def _probe(self) -> None:
-        """Another partition each time: for some of them there may be a quorum."""
+        """Tests whether Cassandra answers. It reads another partition each time: for some of them there may be a
+        quorum."""
         values = ("probe", str(next(self._probes)))
         await self._once(
             self._bound(statements.PROBE, values), Kind.READ, PLAIN, PROBE_S_MAX, statement=statements.PROBE
@@ -339,7 +343,7 @@ class Session(ClusterConnection):
         was_sent: bool = False,
         host: Any = None,
     ) -> _Answer:
-        """One attempt. `statement`: the first of the query. `host`: the only one to ask."""
+        """Makes one attempt. `statement`: the first of the query. `host`: the only one to ask."""
         began_s = self._now_s()
         waiter: asyncio.Future[list[Any]] = self._loop.create_future()
         self._waiting.add(waiter)
@@ -377,7 +381,7 @@ class Session(ClusterConnection):
         )
 
     def _find_other(self, query: Any, refuser: Any) -> Any:
-        """The next coordinator for the query; None if there is none."""
+        """Returns the next coordinator for the query; None if there is none."""
         if self._cluster is None:
             return None
         policy, pools = self._cluster.profile_manager.default.load_balancing_policy, self._pools()

@@ -63,7 +63,8 @@ _log = structlog.get_logger("cqs.store")
 
 
 class CheckedConnection(Connection):  # type: ignore[misc]
-    """The base of a reactor. Requests may be sent from any thread."""
+    """Checks that each answer belongs to its request. It is the base class of the reactor's connections. Requests may
+    be sent from any thread."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -82,7 +83,7 @@ class CheckedConnection(Connection):  # type: ignore[misc]
         decoder: Callable[..., Any] = ProtocolHandler.decode_message,
         result_metadata: Columns | None = None,
     ) -> int:
-        """Returns the request's size. If it raises, nothing was sent and the id is free again."""
+        """Sends a request, and returns its size. If it raises, nothing was sent and the id is free again."""
         decode = partial(self._decode, decoder, msg, result_metadata)
         with self.lock:
             try:
@@ -98,7 +99,8 @@ class CheckedConnection(Connection):  # type: ignore[misc]
         return size
 
     def process_msg(self, header: Any, body: bytes) -> None:
-        """The driver calls this for each frame. Those on negative streams are the node's events."""
+        """Passes on an answer only if a request is open on its stream. The driver calls this for each frame. Those on
+        negative streams are the node's events."""
         if self.is_closed:
             return
         with self.lock:
@@ -130,8 +132,9 @@ class CheckedConnection(Connection):  # type: ignore[misc]
 
 
 def fits(request: Any, columns: Columns | None, answer: Any) -> bool:
-    """Whether the answer has a form that this request can get. `columns`: those of a prepared query. Of prepared
-    statements, only conditional writes have a serial consistency level. The driver checks its handshake itself."""
+    """Returns whether the answer has a form that this request can get. `columns`: those of a prepared query. Of
+    prepared statements, only conditional writes have a serial consistency level. The driver checks its handshake
+    itself."""
     if isinstance(answer, ErrorMessage):
         return True
     kind = answer.kind if isinstance(answer, ResultMessage) else None
@@ -158,6 +161,6 @@ def _list_names(columns: Columns) -> list[tuple[Any, ...]]:
 
 
 def has_room(pool: Any) -> bool:
-    """Whether a request above SMALL_REQUEST_BYTES may be sent over this pool of the driver. Attempts that timed out, or
-    that another node answered first, have left their budget and still take up this node's memory."""
+    """Returns whether a request above SMALL_REQUEST_BYTES may be sent over this pool of the driver. Attempts that timed
+    out, or that another node answered first, have left their budget and still take up this node's memory."""
     return all(one.is_closed or one.unanswered_bytes < UNANSWERED_BYTES_MAX for one in pool.get_connections())
