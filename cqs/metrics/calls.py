@@ -15,7 +15,7 @@ UNREADABLE = "none"
 
 
 class CallStats:
-    """The calls of one action."""
+    """Counts and times the calls of one action."""
 
     __slots__ = ("duration", "failures", "ok")
 
@@ -27,7 +27,8 @@ class CallStats:
 
 
 class Calls:
-    """Calls by action. Codes come from the error table and actions from the table of operations, so both are few."""
+    """Counts calls by action. Codes come from the error table and actions from the table of operations, so both are
+    few."""
 
     def __init__(self) -> None:
         self.by_action: dict[str, CallStats] = {}
@@ -42,7 +43,7 @@ class Calls:
         stats.duration.observe(took_ns, count)
 
     def totals(self) -> tuple[int, int]:
-        """Number of calls, and how many of them failed."""
+        """Returns the number of calls, and how many of them failed."""
         failed = sum(sum(stats.failures.values()) for stats in self.by_action.values())
         return failed + sum(stats.ok for stats in self.by_action.values()), failed
 

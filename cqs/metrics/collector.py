@@ -28,7 +28,7 @@ PlatformCollector(registry=_PROCESS)
 
 
 class NodeCollector(Collector):
-    """The families of one scrape, except those of queues."""
+    """Yields the families of one scrape, except those of queues."""
 
     def __init__(self, metrics: NodeMetrics, snapshot: Snapshot) -> None:
         self._metrics = metrics
@@ -59,7 +59,7 @@ class NodeCollector(Collector):
 
 
 def scraped(metrics: NodeMetrics, snapshot: Snapshot, accept: str) -> tuple[bytes, str]:
-    """The scrape's text and its content type, in the format requested by the Accept header."""
+    """Returns the scrape's text and its content type, in the format requested by the Accept header."""
     rest, content_type = exposition(NodeCollector(metrics, snapshot), accept)
     is_openmetrics = content_type.startswith("application/openmetrics-text")
     queues = [*metrics.queues, metrics.queues.other]
@@ -71,7 +71,7 @@ def scraped(metrics: NodeMetrics, snapshot: Snapshot, accept: str) -> tuple[byte
 
 
 def exposition(collector: Collector, accept: str) -> tuple[bytes, str]:
-    """A collector's families as text, written by the library."""
+    """Returns a collector's families as text, written by the library."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(collector)
     encode, content_type = choose_encoder(accept)

@@ -12,7 +12,7 @@ from cqs.queue import QueueName
 
 
 class Scale(msgspec.Struct, frozen=True, kw_only=True):
-    """How a queue's shards compare with its load."""
+    """Describes how a queue's shards compare with its load."""
 
     wanted: int
     """How many the load asks for, also above the cap."""
@@ -25,7 +25,7 @@ class Scale(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Depth(msgspec.Struct, frozen=True, kw_only=True):
-    """The depth of one queue."""
+    """Holds one queue's message counts, with the settings that its gauges show."""
 
     name: QueueName
     uid: int
@@ -46,8 +46,8 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Depths:
-    """By uid, and in total. The cost of totals depends on the number of queues that hold messages; empty ones cost
-    nothing."""
+    """Keeps the last depth of each queue by uid, and adds them up. The cost of totals depends on the number of queues
+    that hold messages; empty ones cost nothing."""
 
     def __init__(self) -> None:
         self._by_uid: dict[int, Depth] = {}
@@ -72,7 +72,7 @@ class Depths:
             self._held.pop(depth.uid, None)
 
     def held(self) -> list[Depth]:
-        """Queues that hold messages, in no order."""
+        """Returns the queues that hold messages, in no order."""
         return list(self._held.values())
 
     def keep_only(self, uids: Collection[int]) -> None:
@@ -85,7 +85,7 @@ class Depths:
         self._held.pop(uid, None)
 
     def totals(self, without: Collection[int] = (), account: str = "") -> Counts:
-        """Totals of all queues, or those of one account, except those with these uids."""
+        """Returns the totals of all queues, or those of one account, except those with these uids."""
         counted = [one.counts for one in self.held() if one.uid not in without and account in ("", one.name.account)]
         return Counts(
             ready=sum(one.ready for one in counted),
@@ -99,5 +99,5 @@ class Depths:
 
 
 def age_s(oldest_ms: int | None, now_ms: int) -> float:
-    """Age of a message sent at that time; 0 when there is none."""
+    """Returns the age of a message sent at that time; 0 when there is none."""
     return 0.0 if oldest_ms is None else max(0, now_ms - oldest_ms) / 1_000

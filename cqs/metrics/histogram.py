@@ -38,6 +38,7 @@ class Histogram:
         return cls(metric.bounds, unit)
 
     def observe(self, value: int, count: int = 1) -> None:
+        """Counts a value, `count` times."""
         self.counts[bisect_left(self._bounds, value)] += count
         self.total += value * count
 
@@ -47,12 +48,12 @@ class Histogram:
 
     @property
     def sum(self) -> float:
-        """In base units."""
+        """The sum of all values, in base units."""
         return self.total / self.unit
 
     def quantile(self, share: float) -> float:
-        """The upper bound, in base units, of the bucket in which that share of the values is reached; the last bound
-        for values above it, 0 without values."""
+        """Returns the upper bound, in base units, of the bucket in which that share of the values is reached; the last
+        bound for values above it, 0 without values."""
         count = self.count
         for bound, reached in zip(self._bounds, accumulate(self.counts), strict=False):
             if count and reached >= share * count:
@@ -99,7 +100,7 @@ _EMPTY = bytes(8 * BUCKETS)
 
 
 class CallTimes:
-    """Durations of calls of one kind. Belongs to one event loop."""
+    """Counts the durations of one kind of call, for a chart's median and 99th percentile. Belongs to one event loop."""
 
     __slots__ = ("_counts",)
 
@@ -115,8 +116,9 @@ class CallTimes:
         self._counts[bisect_right(_BOUNDS_NS, took_ns)] += 1
 
     def look(self) -> tuple[float, float]:
-        """Milliseconds within which half of the calls since the last look were done, and 99 % of them: upper bounds of
-        buckets, at most a quarter too high (plus 4 µs); 7.5 s for anything above. Zeros when there were no calls."""
+        """Resets the counts, and returns the milliseconds within which half of the calls since the last look were done,
+        and 99 % of them: upper bounds of buckets, at most a quarter too high (plus 4 µs); 7.5 s for anything above.
+        Zeros when there were no calls."""
         total = sum(self._counts)
         if not total:
             return 0.0, 0.0
@@ -130,18 +132,19 @@ def _ms_of(bucket: int) -> float:
 
 
 class IntervalHistogram:
-    """Belongs to whoever samples; all histograms have the `bounds` of `metric`."""
+    """Gives quantiles of what some histograms have counted between two samples. Belongs to whoever samples; all
+    histograms have the `bounds` of `metric`."""
 
     def __init__(self, metric: Metric) -> None:
         self._recent = Histogram.of(metric)
         self._seen = [0] * len(self._recent.counts)
 
     def look(self, histograms: Iterable[Histogram]) -> None:
-        """From now on `quantile_ms` covers the values since the previous look."""
+        """Takes a sample. From now on `quantile_ms` covers the values since the previous look."""
         counts = [sum(column) for column in zip(*(one.counts for one in histograms), strict=True)] or self._seen
         self._recent.counts = [max(0, now - before) for now, before in zip(counts, self._seen, strict=True)]
         self._seen = counts
 
     def quantile_ms(self, share: float) -> float:
-        """The upper bound of the bucket in which that share is reached; 0 without values."""
+        """Returns the upper bound of the bucket in which that share is reached; 0 without values."""
         return self._recent.quantile(share) * 1_000

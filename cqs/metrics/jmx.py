@@ -30,7 +30,7 @@ Value = float | int | str
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """The data for a bean: ten minutes of its ring, current depths, waiting receives."""
+    """Holds the data for a bean: ten minutes of its ring, current depths, waiting receives."""
 
     recent: Mapping[str, float]
     counts: Counts
@@ -39,7 +39,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Attribute(msgspec.Struct, frozen=True):
-    """One attribute of a bean. `alias`: an older name, published as well."""
+    """Defines one attribute of a bean. `alias`: an older name, published as well."""
 
     name: str
     help: str
@@ -48,7 +48,8 @@ class Attribute(msgspec.Struct, frozen=True):
 
 
 class Bean(msgspec.Struct, frozen=True):
-    """`keys` are the parts of its name after the domain, in order."""
+    """A bean is the named set of attributes of a queue or of the node. `keys` are the parts of its name after the
+    domain, in order."""
 
     keys: Mapping[str, str]
     attributes: Mapping[str, Value | Mapping[str, int]]
@@ -124,7 +125,7 @@ def queue_bean(name: QueueName, facts: Facts, buckets: Buckets) -> Bean:
 
 
 def node_bean(share: Share, facts: Facts) -> Bean:
-    """`share`: that of all workers of the node."""
+    """Builds the node's bean. `share` combines all its workers."""
     attributes: dict[str, Value | Mapping[str, int]] = {one.name: one.read(facts) for one in NODE_ATTRIBUTES}
     attributes["CallStats"] = share.calls
     attributes["CallFailureStats"] = share.failed
@@ -136,8 +137,8 @@ def as_json(beans: Iterable[Bean]) -> bytes:
 
 
 class BeanCollector(Collector):
-    """The values under the names that jmx_exporter gives them by default: `domain_type_attribute`, the other keys as
-    labels, a composite's key appended."""
+    """Exports the values under the names that jmx_exporter gives them by default: `domain_type_attribute`, the other
+    keys as labels, a composite's key appended."""
 
     def __init__(self, beans: Iterable[Bean], *, is_lowercase: bool = False) -> None:
         self._beans = list(beans)

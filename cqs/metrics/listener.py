@@ -16,7 +16,8 @@ from cqs.topic import Copy, Published, Topic
 
 
 class MetricsListener:
-    """A `cqs.events.EventListener` over the tables of queues and topics. Also forgets the depth of deleted queues."""
+    """Counts events in the tables of queues and topics, as a `cqs.events.EventListener`. Also forgets the depth of
+    deleted queues."""
 
     def __init__(self, queues: QueueTable, depths: Depths | None = None, topics: TopicTable | None = None) -> None:
         self._topics = topics or TopicTable()
@@ -35,7 +36,7 @@ class MetricsListener:
         self._of(queue).deduplicated += len(addresses)
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Not counted: the client got an error, which is counted as an answer."""
+        """Counts nothing: the client got an error, which is counted as an answer."""
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
@@ -71,11 +72,12 @@ class MetricsListener:
         self._of(queue).expired += len(addresses)
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        """A dead letter stores the queue it came from; a move task clears that."""
-        buried = sum(message.source_arn is not None for _, message in messages)
+        """Counts moved messages as dead-lettered or as redriven. A dead letter stores the queue it came from; a move
+        task clears that."""
+        dead_lettered = sum(message.source_arn is not None for _, message in messages)
         stats = self._of(source)
-        stats.dead_lettered += buried
-        stats.redriven += len(messages) - buried
+        stats.dead_lettered += dead_lettered
+        stats.redriven += len(messages) - dead_lettered
         self._of(target).arrived += len(messages)
 
     def purged(self, queue: Queue) -> None:
@@ -86,7 +88,7 @@ class MetricsListener:
         self._depths.forget(queue.uid)
 
     def queue_doubtful(self, queue: Queue) -> None:
-        """Not counted, as `doubtful`."""
+        """Counts nothing, for the same reason as `doubtful`."""
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self._topics.count(topic.key, published)

@@ -42,7 +42,7 @@ from cqs.topic import TopicName
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True):
-    """The versions and backends in use."""
+    """Names the versions and backends in use."""
 
     version: str = ""
     python: str = ""
@@ -51,8 +51,9 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeMetrics:
-    """Belongs to the event loop; a scrape's thread may read. `is_leader`: whether this node exports what all nodes
-    share; in one of several data centres, all but the depths of queues."""
+    """Holds all counters, histograms and gauges of this process. Belongs to the event loop; a scrape's thread may read.
+    `is_leader`: whether this node exports what all nodes share; in one of several data centres, all but the depths of
+    queues."""
 
     def __init__(
         self,
@@ -94,30 +95,31 @@ class NodeMetrics:
         self._watched: dict[Metric, Callable[[], float]] = {}
 
     def watch(self, metric: Metric, read: Callable[[], float]) -> None:
-        """`read` returns the value of a gauge, or of a counter kept by its owner; called in the loop, must be
-        quick. A later reader replaces an earlier one."""
+        """Registers a metric that is read rather than counted. `read` returns the value of a gauge, or of a counter
+        kept by its owner; called in the loop, must be quick. A later reader replaces an earlier one."""
         assert metric.kind is not Kind.HISTOGRAM, f"{metric.name} can't be watched"
         assert not metric.labels, f"{metric.name} can't be watched"
         self._watched[metric] = read
 
     def watched(self) -> dict[Metric, float]:
-        """Current values of the watched metrics; call in the loop."""
+        """Returns the current values of the watched metrics; call in the loop."""
         return {metric: read() for metric, read in self._watched.items()}
 
     def commit_done(self, jobs: int, waited_ns: int, took_ns: int) -> None:
-        """An observer of a group commit."""
+        """Records the size, wait and duration of a commit. The group commit calls it after each one."""
         self.commit_jobs.observe(jobs)
         self.commit_wait.observe(waited_ns)
         self.commit_duration.observe(took_ns)
 
     def hit_ratio(self, now_s: int) -> float:
-        """Share of received messages that the cache served in the last ten minutes; 1 when none was received."""
+        """Returns the share of received messages that the cache served in the last ten minutes; 1 when none was
+        received."""
         recent = self.ring.recent(now_s)
         return hit_ratio(recent)
 
 
 def hit_ratio(recent: Mapping[str, float]) -> float:
-    """Cache hits as a share of receives, from the values of `Ring.recent`."""
+    """Returns the cache hits as a share of receives, from the values of `Ring.recent`."""
     received = recent["received"]
     return 1.0 if not received else 1.0 - recent["from_store"] / received
 
@@ -128,8 +130,8 @@ def compute_mean_s(recent: Mapping[str, float], total_ms: str, count: str) -> fl
 
 
 def ring_of(stats: QueueStats, messages: int) -> Ring | None:
-    """The queue's ring, created at its first traffic or when it is first seen with messages (dead letters, or messages
-    found after a restart); None for a queue that never had any."""
+    """Returns the queue's ring, created at its first traffic or when it is first seen with messages (dead letters, or
+    messages found after a restart); None for a queue that never had any."""
     if stats.ring is None and (messages or any(getattr(stats, field) for field in QUEUE_SUMS)):
         stats.ring = Ring(QUEUE_SUMS, QUEUE_PEAKS)
     return stats.ring

@@ -27,7 +27,7 @@ _LES = {one.name: (*map(str, one.bounds), "+Inf") for one in (d.MESSAGE_SIZE, d.
 
 
 def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[str]:
-    """What happened to the queues' messages, in the order of declaration."""
+    """Yields the lines that say what happened to the queues' messages, in the order of declaration."""
     labelled = [(stats, f'account="{stats.account}",queue="{stats.name}"') for stats in queues]
     for field, metric in d.QUEUE_COUNTERS.items():
         yield _head(metric, is_openmetrics)
@@ -48,7 +48,7 @@ def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[s
 
 
 def published(topics: Sequence[tuple[TopicName, TopicStats]], *, is_openmetrics: bool) -> Iterator[str]:
-    """What was published to the topics, and what became of it."""
+    """Yields the lines that say what was published to the topics, and what became of it."""
     for field, metric in d.TOPIC_COUNTERS.items():
         yield _head(metric, is_openmetrics)
         for key, stats in topics:
@@ -61,7 +61,7 @@ def published(topics: Sequence[tuple[TopicName, TopicStats]], *, is_openmetrics:
 
 
 def depths(found: Sequence[Depth], now_ms: int, *, is_openmetrics: bool) -> Iterator[str]:
-    """How full the queues are."""
+    """Yields the lines that say how full the queues are."""
     reads: list[tuple[d.Metric, Callable[[Depth], float]]] = [
         (d.QUEUE_VISIBLE, lambda depth: depth.counts.ready),
         (d.QUEUE_IN_FLIGHT, lambda depth: depth.counts.in_flight),

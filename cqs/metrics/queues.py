@@ -25,7 +25,7 @@ SIZE_SLOTS = 22
 
 
 class QueueStats:
-    """Counters of one queue, or of all that have none of their own."""
+    """Holds the counters of one queue, or of all that have none of their own."""
 
     __slots__ = (
         "account", "arrived", "bodies_from_store", "dead_lettered", "deduplicated", "delete_times", "deleted",
@@ -79,10 +79,11 @@ class QueueStats:
         self.size_total += other.size_total
 
     def look_at_times(self) -> list[float]:
-        """Durations of the calls since the last look, in the order of `timeseries.QUEUE_TIMES`."""
+        """Returns the durations of the calls since the last look, in the order of `timeseries.QUEUE_TIMES`."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
     def count_sizes(self, sizes: Sequence[int]) -> None:
+        """Adds the sizes of sent messages, in bytes, to their histogram."""
         for size in sizes:
             slot = (size - 1).bit_length()
             self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
@@ -95,7 +96,8 @@ OTHER = "_other"
 
 
 class QueueTable:
-    """`QueueStats` by queue. Belongs to the event loop; a scrape's thread may read."""
+    """Gives a limited number of queues counters of their own, and counts the others together. Belongs to the event
+    loop; a scrape's thread may read."""
 
     def __init__(self, places: int = PLACES, patterns: Sequence[str] = ()) -> None:
         self._places = places
@@ -113,15 +115,15 @@ class QueueTable:
         return len(self._by_name)
 
     def __iter__(self) -> Iterator[QueueStats]:
-        """The admitted queues."""
+        """Yields the admitted queues."""
         return iter(list(self._by_name.values()))
 
     def get(self, name: QueueName) -> QueueStats | None:
-        """The queue's own counts; None when it has none."""
+        """Returns the queue's own counts; None when it has none."""
         return self._by_name.get(name)
 
     def meet(self, queue: Queue) -> QueueStats:
-        """The counters for the queue's events from now on."""
+        """Returns the counters for the queue's events from now on."""
         stats = self.by_uid.get(queue.uid)
         if stats is None:
             stats = self.by_uid[queue.uid] = self._by_name.get(queue.key) or self._admit(queue) or self.other
@@ -129,11 +131,11 @@ class QueueTable:
         return stats
 
     def has_room_for(self, count: int) -> bool:
-        """Whether that many queues would fit if all of them had a place."""
+        """Returns whether that many queues would fit if all of them had a place."""
         return count <= self._plain_max
 
     def forget_gone(self, uids: Container[int], is_living: Callable[[QueueName], bool], now_ms: int) -> None:
-        """Periodic housekeeping, with the uids of all existing queues: notes which admitted ones are gone."""
+        """Notes which admitted queues are gone. Call it periodically, with the uids of all existing queues."""
         self._now_ms = now_ms
         for uid in [uid for uid in self.by_uid if uid not in uids]:
             del self.by_uid[uid]
@@ -142,7 +144,7 @@ class QueueTable:
         self._first_gone_ms = min((stats.gone_ms for stats in self._by_name.values() if stats.gone_ms), default=now_ms)
 
     def total(self, field: str) -> int:
-        """The total of all queues ever, including those that have left the table."""
+        """Returns the total of all queues ever, including those that have left the table."""
         return int(sum(getattr(stats, field) for stats in (*self, self.other, self._retired)))
 
     def _admit(self, queue: Queue) -> QueueStats | None:

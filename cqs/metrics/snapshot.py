@@ -13,7 +13,7 @@ from cqs.topic import TopicName
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """The values that a scrape read in the loop."""
+    """Holds the values that a scrape read in the loop."""
 
     now_ms: int
     depths: list[Depth] | None

@@ -20,7 +20,7 @@ _Call = Callable[..., Awaitable[object]]
 
 
 class CallTimes:
-    """How long one kind of call took when it succeeded, and how often it failed."""
+    """Records how long one kind of call took when it succeeded, and how often it failed."""
 
     __slots__ = ("duration", "errors")
 
@@ -30,7 +30,7 @@ class CallTimes:
 
 
 class LayerTimes:
-    """The call times of one layer, by the name of the call."""
+    """Holds the call times of one layer, by the name of the call."""
 
     def __init__(self, metric: Metric) -> None:
         self.metric = metric
@@ -38,8 +38,9 @@ class LayerTimes:
 
 
 def wrapped(inner: T, contract: type, around: Callable[[str, _Call], _Call]) -> T:
-    """`inner`, with each call of the contract that waits wrapped; `around` gets the call's name and the call. Its other
-    public members are forwarded by properties: a `__getattr__` would slow down the look-up of the calls, too."""
+    """Returns a proxy of `inner`, with each call of the contract that waits wrapped; `around` gets the call's name and
+    the call. Its other public members are forwarded by properties: a `__getattr__` would slow down the look-up of the
+    calls, too."""
     calls: dict[str, object] = {}
     for name in dir(contract):
         declared = inspect.getattr_static(contract, name)
@@ -53,7 +54,8 @@ def wrapped(inner: T, contract: type, around: Callable[[str, _Call], _Call]) -> 
 
 
 def timed(inner: T, contract: type, times: LayerTimes) -> T:
-    """`inner`, timed. `contract` is the Protocol it implements."""
+    """Returns a proxy of `inner` that records the duration and the failures of its calls. `contract` is the Protocol it
+    implements."""
     return wrapped(inner, contract, lambda name, call: _timed(call, times.by_call, name, times.metric))
 
 

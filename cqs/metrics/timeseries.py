@@ -37,8 +37,8 @@ NODE_PEAKS = (*DEPTHS, "waiting", "send_half_ms", "send_most_ms", "cache_most_ms
 
 
 class Chart(msgspec.Struct, frozen=True, kw_only=True):
-    """Points of one ring, oldest first. `rows[i]` is the period that starts at `start_s + i * period_s` (Unix time);
-    its values are in the order of `fields`, None = nothing was sampled."""
+    """Holds the points of one ring, oldest first. `rows[i]` is the period that starts at `start_s + i * period_s` (Unix
+    time); its values are in the order of `fields`, None if nothing was sampled."""
 
     fields: tuple[str, ...]
     start_s: int
@@ -47,7 +47,7 @@ class Chart(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Ring:
-    """The ring of one queue, or of the node. Call `add` once every SAMPLE_S."""
+    """Keeps the history of one queue, or of the node, at three resolutions. Call `add` once every SAMPLE_S."""
 
     __slots__ = ("_levels", "_sums", "fields", "last")
 
@@ -68,7 +68,7 @@ class Ring:
             level.add(at_s, values, self._sums)
 
     def chart(self, range_s: int, now_s: int) -> Chart:
-        """The last `range_s` seconds in the finest resolution that reaches back that far."""
+        """Returns the last `range_s` seconds in the finest resolution that reaches back that far."""
         level, count = self._level(range_s)
         end = now_s // level.period_s + 1
         rows = [level.row(slot) for slot in range(end - count, end)]
@@ -76,18 +76,18 @@ class Ring:
         return Chart(fields=self.fields, start_s=start_s, period_s=level.period_s, rows=rows)
 
     def _level(self, range_s: int) -> tuple[_Level, int]:
-        """The finest resolution that reaches back that far, and how many of its periods are needed."""
+        """Returns the finest resolution that reaches back that far, and how many of its periods are needed."""
         level = next((one for one in self._levels if one.period_s * one.size >= range_s), self._levels[-1])
         return level, min(-(-range_s // level.period_s), level.size)
 
     def series(self, fields: Sequence[int], range_s: int, now_s: int) -> list[list[float | None]]:
-        """Like `chart`, but only the values of these fields (by index): a list for each."""
+        """Returns the values that `chart` has for these fields (by index), as a list for each."""
         level, count = self._level(range_s)
         end = now_s // level.period_s + 1
         return [level.column(field, end - count, end) for field in fields]
 
     def recent(self, now_s: int) -> dict[str, float]:
-        """Sums and peaks of the last ten minutes."""
+        """Returns the sums and peaks of the last ten minutes."""
         fine = self._levels[0]
         columns = fine.columns(now_s // fine.period_s)
         return {
@@ -97,12 +97,12 @@ class Ring:
 
 
 def _without_gaps(column: array[float]) -> list[float]:
-    """The values that are not NaN. (A sum with a NaN is NaN.)"""
+    """Returns the values that are not NaN. (A sum with a NaN is NaN.)"""
     return [value for value in column if value == value]
 
 
 class _Level:
-    """One resolution: `size` slots of `width` cells; a slot is the time divided by the period."""
+    """Holds one resolution: `size` slots of `width` cells; a slot is the time divided by the period."""
 
     __slots__ = ("cells", "period_s", "size", "slot", "width")
 
@@ -132,7 +132,7 @@ class _Level:
         return [None if isnan(value) else value for value in self.cells[start : start + self.width]]
 
     def column(self, place: int, start: int, end: int) -> list[float | None]:
-        """One cell of each slot from `start` up to `end`, at most `size` slots."""
+        """Returns one cell of each slot from `start` up to `end`, at most `size` slots."""
         first, last = max(start, self.slot - self.size + 1), min(end, self.slot + 1)
         if self.slot < 0 or first >= last:
             return [None] * (end - start)
@@ -143,7 +143,7 @@ class _Level:
         return [None] * (first - start) + known + [None] * (end - last)
 
     def columns(self, last: int) -> Sequence[Sequence[float]]:
-        """The samples of the `size` slots up to `last`, by field."""
+        """Returns the samples of the `size` slots up to `last`, by field."""
         if self.slot <= last < self.slot + self.size:
             found = [self.cells[place :: self.width] for place in range(self.width)]
             stale = sorted({slot % self.size for slot in range(self.slot - self.size + 1, last - self.size + 1)})

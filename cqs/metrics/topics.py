@@ -18,7 +18,7 @@ IDLE_KEPT_MS = 3_600_000
 
 @dataclass(slots=True)
 class TopicStats:
-    """Counters of one topic, or of all that have none of their own. A duplicate counts only as that."""
+    """Holds the counters of one topic, or of all that have none of their own. A duplicate counts only as that."""
 
     published: int = 0
     deduplicated: int = 0
@@ -28,7 +28,8 @@ class TopicStats:
 
 
 class TopicTable:
-    """`TopicStats` by topic. Belongs to the event loop; a scrape's thread may read the counters."""
+    """Gives a limited number of topics counters of their own, and counts the others together. Belongs to the event
+    loop; a scrape's thread may read the counters."""
 
     def __init__(self, places: int = PLACES) -> None:
         self._places = places
@@ -39,7 +40,7 @@ class TopicTable:
         """Set by whoever samples the node's statistics."""
 
     def get(self, name: TopicName) -> TopicStats | None:
-        """The topic's counts; None when they may be among those of `_other`."""
+        """Returns the topic's counts; None when they may be among those of `_other`."""
         return self._by_name.get(name) or (TopicStats() if len(self._by_name) < self._places else None)
 
     def list_all(self) -> list[tuple[TopicName, TopicStats]]:

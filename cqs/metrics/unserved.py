@@ -9,7 +9,8 @@ from cqs.queue import Queue, QueueName
 
 
 class Waiting(NamedTuple):
-    """A deliverable message. It is another one once somebody has received it, but not after a receive that failed."""
+    """Identifies a deliverable message. It is another one once somebody has received it, but not after a receive that
+    failed."""
 
     shard: int
     address: int
@@ -19,7 +20,7 @@ class Waiting(NamedTuple):
 
 @dataclass(slots=True)
 class Progress:
-    """How far the checks have read a shard without finding a deliverable message."""
+    """Records how far the checks have read a shard without finding a deliverable message."""
 
     start: int
     groups: set[str | None]
@@ -28,8 +29,8 @@ class Progress:
 
 @dataclass(slots=True)
 class Unserved:
-    """A queue of which this node has delivered nothing since a receive ended without messages. Times are those of the
-    monotonic clock."""
+    """Tracks a queue of which this node has delivered nothing since a receive ended without messages. Times are those
+    of the monotonic clock."""
 
     name: QueueName
     asked_s: float
@@ -50,13 +51,14 @@ class Unserved:
 
 
 class UnservedQueues:
-    """Belongs to the event loop. A receive that delivers removes its queue from `by_uid`."""
+    """Tracks the queues whose latest receives have delivered nothing. Belongs to the event loop. A receive that
+    delivers removes its queue from `by_uid`."""
 
     def __init__(self) -> None:
         self.by_uid: dict[int, Unserved] = {}
 
     def record(self, queue: Queue, now_s: float) -> None:
-        """A receive was empty, or failed."""
+        """Records that a receive was empty, or failed."""
         known = self.by_uid.get(queue.uid)
         if known is None:
             self.by_uid[queue.uid] = Unserved(queue.key, now_s, now_s)
@@ -64,5 +66,5 @@ class UnservedQueues:
             known.asked_s = now_s
 
     def measure_stalls(self, now_s: float) -> dict[QueueName, float]:
-        """The stalled queues, and for how many seconds each has been known to withhold a message."""
+        """Returns the stalled queues, and for how many seconds each has been known to withhold a message."""
         return {one.name: now_s - one.waiting_s for one in self.by_uid.values() if one.is_stalled}

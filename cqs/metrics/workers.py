@@ -25,8 +25,9 @@ Buckets = list[list[int]]
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True):
-    """`node` and `queues` are the last ten minutes (`Ring.recent`), the latter by account and name; `waiting` is by
-    account and name, too; calls are counted since the worker's start."""
+    """Holds one worker's contribution to its node's figures. `node` and `queues` are the last ten minutes
+    (`Ring.recent`), the latter by account and name; `waiting` is by account and name, too; calls are counted since the
+    worker's start."""
 
     node: Recent
     queues: dict[str, Recent]
@@ -39,7 +40,7 @@ class Share(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int) -> Share:
-    """This worker's share; `waiting`: receives that wait, by account and name of the queue."""
+    """Returns this worker's share; `waiting`: receives that wait, by account and name of the queue."""
     calls = metrics.calls.by_action
     failed = {action: sum(stats.failures.values()) for action, stats in calls.items()}
     return Share(
@@ -100,8 +101,8 @@ _END = "# EOF"
 
 
 def gathered(texts: Mapping[str, bytes]) -> bytes:
-    """`texts` by worker, all in one format (Prometheus' or OpenMetrics). Families stay together, as both formats
-    require."""
+    """Merges the workers' `/metrics` pages, which are all in one format (Prometheus' or OpenMetrics). Families stay
+    together, as both formats require."""
     heads: dict[str, dict[str, str]] = {}
     samples: dict[str, list[str]] = {}
     is_openmetrics = False
@@ -125,7 +126,7 @@ def gathered(texts: Mapping[str, bytes]) -> bytes:
 
 
 def _labelled(line: str, label: str) -> str:
-    """The sample with one more label, before its other labels."""
+    """Returns the sample with one more label, before its other labels."""
     name, brace, rest = line.partition("{")
     if brace and " " not in name:
         return f"{name}{{{label}{'' if rest.startswith('}') else ','}{rest}"
