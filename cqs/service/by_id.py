@@ -46,7 +46,7 @@ _DEDUP_BITS = 64
 
 
 class Edits(msgspec.Struct, frozen=True, kw_only=True):
-    """Changes to the original; None = unchanged."""
+    """Describes how a resent copy differs from its original. A field that is None asks for no change."""
 
     body: str | None = None
     attributes: tuple[Attribute, ...] | None = None
@@ -56,7 +56,7 @@ class Edits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Resent(msgspec.Struct, frozen=True):
-    """The result."""
+    """Reports the copy that `resend` has sent, and whether the original was deleted."""
 
     sent: Sent
     is_original_deleted: bool
@@ -130,7 +130,7 @@ IDS_MAX = 1_000
 
 
 class Change(StrEnum):
-    """What to do to each message."""
+    """Names what to do to each message."""
 
     DELETE = "delete"
     REVEAL = "reveal"
@@ -152,7 +152,8 @@ PERMISSION_OF = {
 
 
 class Miss(NamedTuple):
-    """A message that was not changed. If `is_sure`, it is gone or in another state; otherwise the search gave up."""
+    """Identifies a message that was not changed. If `is_sure`, it is gone or in another state; otherwise the search
+    gave up."""
 
     message_id: str
     is_sure: bool
@@ -190,7 +191,7 @@ async def change(
 
 
 async def _discard_damaged(engine: Engine, queue: Queue, message_id: str) -> bool:
-    """Whether that was the address of a damaged message, which `find` can't return."""
+    """Deletes the message at this address if it is damaged, since `find` can't return it. Returns whether it was."""
     store, address = engine.store, ids.parse(message_id.lower())
     for shard in queue.list_shards():
         if (
@@ -214,7 +215,8 @@ async def _change_one(engine: Engine, queue: Queue, found: Peeked, what: Change,
 
 
 async def _hasten(engine: Engine, queue: Queue, found: Peeked, sender_id: str) -> None:
-    """A message's delay can't be shortened, so a copy is sent without one and the delayed message is deleted."""
+    """Makes a delayed message visible now. A message's delay can't be shortened, so a copy is sent without one and the
+    delayed message is deleted."""
     if found.state is not State.DELAYED:
         raise InvalidParameterValue("It is not delayed.")
     message_id = found.message.message_id
@@ -222,7 +224,8 @@ async def _hasten(engine: Engine, queue: Queue, found: Peeked, sender_id: str) -
 
 
 async def _hide(engine: Engine, queue: Queue, found: Peeked, hide_ms: int) -> None:
-    """Uses the current lease: its holder loses or keeps the message as if it had changed the visibility itself."""
+    """Sets how long a message in flight stays hidden. It uses the current lease: its holder loses or keeps the message
+    as if it had changed the visibility itself."""
     address, shard = found.message.address, queue.with_shard(found.shard)
     entry = await look_up(engine, shard, address)
     if entry is None or entry.state is not State.IN_FLIGHT:

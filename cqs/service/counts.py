@@ -32,8 +32,8 @@ _SUMMED = [name for name in Counts.__struct_fields__ if name not in ("oldest_ms"
 
 
 async def count(engine: Engine, queue: Queue) -> Counts:
-    """How many messages are ready, in flight and delayed. Raises CacheUnavailable rather than count only some of them;
-    StoreUnavailable."""
+    """Returns how many messages are ready, in flight and delayed. Raises CacheUnavailable rather than count only some
+    of them; StoreUnavailable."""
     shards = queue.list_readable()
     snapshots = await _take_snapshots(engine, shards)
     if not all(snapshot.is_counted for snapshot in snapshots):
@@ -56,7 +56,8 @@ async def count(engine: Engine, queue: Queue) -> Counts:
 
 
 async def count_each(engine: Engine, queues: Sequence[Queue]) -> list[Counts]:
-    """As `count` for each queue, but as a listing: with one survey for all, and idle queues are not filled."""
+    """Counts the messages of each queue for a listing. Unlike `count`, it surveys the cache once for all queues, and
+    does not fill idle ones."""
     snapshots = iter(await _take_snapshots(engine, _list_readable(queues)))
     is_idle = engine.coherence.filler.is_idle
     counted = []
@@ -93,7 +94,7 @@ def count_entries(entries: Sequence[Entry]) -> Counts:
 
 
 def add_counts(shards: Sequence[Counts]) -> Counts:
-    """The counts of a queue, from those of its shards."""
+    """Returns the counts of a queue, from those of its shards."""
     sums = {name: sum(getattr(one, name) for one in shards) for name in _SUMMED}
     oldest_ms = _find_earliest(one.oldest_ms for one in shards)
     return Counts(**sums, oldest_ms=oldest_ms, head_ms=_find_earliest(one.head_ms for one in shards))
@@ -135,8 +136,8 @@ async def _filter_unready(engine: Engine, queues: Sequence[Queue]) -> list[Queue
 
 
 async def filter_nonempty(engine: Engine, queues: Sequence[Queue]) -> list[Queue]:
-    """The queues that hold messages in any state. Shards that the cache has lost are filled before they are counted; if
-    that takes too long, the queue is assumed to hold some. Raises CacheUnavailable."""
+    """Returns the queues that hold messages in any state. Shards that the cache has lost are filled before they are
+    counted; if that takes too long, the queue is assumed to hold some. Raises CacheUnavailable."""
     shards = _list_readable(queues)
     snapshots = await _take_snapshots(engine, shards)
     lost = [

@@ -33,30 +33,31 @@ from cqs.service.engine import Engine
 FENCE_MS = 10_000
 """The least time that a FIFO lease still lasts once its delete has begun."""
 Part = tuple[Queue, Sequence[str], Sequence[Receipt | None]]
-"""A queue or one of its shards, handles, and their receipts; None = the handle is invalid."""
+"""A queue or one of its shards, handles, and their receipts. An invalid handle has None for a receipt."""
 Errors = list[SqsError | None]
-"""For each handle; None = deleted."""
+"""The error for each handle, or None if its message was deleted."""
 
 
 async def delete(engine: Engine, queue: Queue, handle: str) -> None:
-    """Idempotent: deleting a message that is already gone succeeds. Raises ReceiptHandleIsInvalid for a handle that
-    was not issued for this queue, ReceiptHandleExpired (FIFO), QueueDoesNotExist, StoreUnavailable,
-    OutcomeUnknown."""
+    """Deletes the message that a receipt handle names. It is idempotent: deleting a message that is already gone
+    succeeds. Raises ReceiptHandleIsInvalid for a handle that was not issued for this queue, ReceiptHandleExpired
+    (FIFO), QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     error = (await delete_batch(engine, queue, [handle]))[0]
     if error is not None:
         raise error
 
 
 async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
-    """As `delete`, in one commit for each shard. Returns the error for each handle, or None if it was deleted.
-    Concurrent deletes of a queue are done as one batch."""
+    """Deletes several messages as `delete` does, in one commit for each shard. Returns the error for each handle, or
+    None if it was deleted. Concurrent deletes of a queue are done as one batch."""
     key = ("delete", queue.uid, queue.version)
     errors, start = await engine.coalescer.call(key, handles, partial(_route, engine, queue))
     return errors[start : start + len(handles)]
 
 
 def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | None:
-    """None if a handle is of another shard than the first."""
+    """Decodes the handles into a part for `delete_all`. Returns None if any of them belongs to another shard than the
+    queue's first, so that the call needs routing."""
     receipts, is_own = _read_receipts(engine, queue, handles)
     return (queue, handles, receipts) if is_own else None
 
@@ -108,14 +109,16 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
 
 
 async def _fence(engine: Engine, queue: Queue, leased: Mapping[int, Receipt]) -> list[int]:
-    """Returns the keys of the receipts whose lease is over."""
+    """Makes FIFO leases last for at least FENCE_MS, and returns the keys of the receipts whose lease is already
+    over."""
     tickets = [Ticket(one.address, one.receive_number) for one in leased.values()]
     outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
     return [index for index, outcome in zip(leased, outcomes, strict=True) if outcome is Outcome.STALE]
 
 
 def _read_receipts(engine: Engine, queue: Queue, handles: Sequence[str]) -> tuple[list[Receipt | None], bool]:
-    """Also returns whether all valid ones belong to the queue's first shard."""
+    """Decodes each handle into its receipt, or None if it is invalid. Also returns whether all valid ones belong to the
+    queue's first shard."""
     read, uid = engine.receipts.read, queue.uid
     receipts, is_own = [], True
     for handle in handles:
@@ -126,6 +129,7 @@ def _read_receipts(engine: Engine, queue: Queue, handles: Sequence[str]) -> tupl
 
 
 async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
+    """Deletes each message in the shard that its handle names."""
     receipts, is_own = _read_receipts(engine, queue, handles)
     if is_own:
         return _unwrap(await delete_all(engine, [(queue, handles, receipts)]))
@@ -140,7 +144,7 @@ async def _delete_in_shard(engine: Engine, shard: Queue, pairs: Sequence[tuple[s
 
 
 def _unwrap(results: Sequence[Errors | CqsError]) -> Errors:
-    """Raises what failed the only part."""
+    """Returns the errors of the only part, or raises what failed it as a whole."""
     (errors,) = results
     if isinstance(errors, CqsError):
         raise errors

@@ -10,8 +10,8 @@ from cqs.service.engine import Engine
 
 
 def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """`after` in the mode that its tags now ask for. `before` is None for a new queue. Raises InvalidParameterValue;
-    UnsupportedOperation where the promise can't be kept."""
+    """Returns `after` in the mode that its tags now ask for. `before` is None for a new queue. Raises
+    InvalidParameterValue; UnsupportedOperation where the promise can't be kept."""
     if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
         return after
     is_single = DELIVERY.parse(after.tags) is not None

@@ -16,7 +16,8 @@ _ALL = frozenset(Settings.__struct_fields__)
 
 
 def describe_queue(before: Queue | None, after: Queue | None) -> Change:
-    """None stands for no queue. The queues that topics keep for themselves have no description."""
+    """Describes how two versions of a queue differ. None stands for no queue. The queues that topics keep for
+    themselves have no description."""
     queue = after or before
     assert queue is not None
     if queue.account in INTERNAL_ACCOUNTS:
@@ -44,7 +45,7 @@ def _compare_queues(before: Queue | None, after: Queue | None) -> Iterator[str]:
 
 
 def describe_topic(before: Topic | None, after: Topic | None) -> Change:
-    """With its subscriptions. None stands for no topic."""
+    """Describes how two versions of a topic and its subscriptions differ. None stands for no topic."""
     topic = after or before
     assert topic is not None
     return Change(topic.arn, join(_compare_topics(before, after)))
@@ -78,5 +79,6 @@ def _compare_subscriptions(before: Subscription | None, after: Subscription | No
 
 
 def name_subscription(subscription: Subscription) -> str:
-    """Not by a URL or an address: they may hold secrets, and the log's readers need no permission on the topic."""
+    """Names a subscription by its queue's ARN, or else by its protocol and id. URLs and e-mail addresses are left out:
+    they may hold secrets, and the log's readers need no permission on the topic."""
     return subscription.endpoint if subscription.is_queue else f"{subscription.protocol} {subscription.id}"

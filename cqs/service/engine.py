@@ -38,7 +38,7 @@ from cqs.util.tasks import Background
 
 @dataclass(frozen=True, slots=True)
 class Tuning:
-    """Service settings that do not belong to a queue."""
+    """Holds the service settings that do not belong to a queue."""
 
     region: str = "us-east-1"
     is_region_fixed: bool = True
@@ -66,12 +66,13 @@ class Tuning:
     scaling: Periods = field(default_factory=Periods)
     webhook_hosts: AllowedHosts = field(default_factory=AllowedHosts)
     certificate_base_url: str = ""
-    """What SigningCertURL begins with; "" = the server's URL."""
+    """What SigningCertURL begins with. If it is empty, the server's URL is used."""
 
 
 @dataclass(frozen=True, slots=True)
 class Engine:
-    """The components. All belong to one event loop."""
+    """Holds the components that every operation works with, such as the store, the cache and the registry of queues.
+    All of them belong to one event loop."""
 
     clock: Clock
     rng: random.Random
@@ -91,13 +92,13 @@ class Engine:
     background: Background = field(default_factory=Background)
     change_log: ChangeLog = field(default_factory=ChangeLog)
     accounts: Accounts | None = None
-    """None = users and keys can't be managed through the API."""
+    """Manages users and keys. If it is None, they can't be managed through the API."""
     key_ring: KeyRing = field(default_factory=KeyRing)
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""
     raw_store: Store | None = None
-    """The store below `cqs.coherence.sealing`; None = that is `store`."""
+    """The store below the encryption of `cqs.coherence.sealing`, or None if that is `store` itself."""
     on_batch: Callable[[str, int, str], None] | None = None
     """Gets the id of the first message of each SendMessageBatch, their number, and `cqs.events.Line.batch_ids`."""
     consumers: ConsumerListener | None = None

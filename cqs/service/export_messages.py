@@ -37,8 +37,8 @@ NARROW_BY = 8
 
 
 class Cursor(NamedTuple):
-    """Where a listing stands in the shard with the index `part`. `end` 0 = that has not been begun. `found` are the
-    addresses that a scan has found and no page has had room for."""
+    """Marks where a listing stands in the shard with the index `part`. `end` is 0 until that shard has been begun.
+    `found` are the addresses that a scan has found and no page has had room for."""
 
     part: int = 0
     start: int = 1
@@ -48,8 +48,8 @@ class Cursor(NamedTuple):
 
 
 class ExportPage(NamedTuple):
-    """`expired` are the addresses of those `messages` that are past their retention, `damaged` those of messages that
-    can't be read. `cursor` continues it; None = there are no more."""
+    """Holds one page of an export. `expired` are the addresses of those `messages` that are past their retention,
+    `damaged` those of messages that can't be read. `cursor` leads to the next page, and is None on the last."""
 
     messages: list[Peeked]
     expired: set[int]
@@ -59,8 +59,8 @@ class ExportPage(NamedTuple):
 
 @dataclass(frozen=True)
 class Listing:
-    """`shards` has the same order at each page; None stands for one that does not exist. Unless `is_local`, every data
-    centre is asked."""
+    """Reads the stored messages of some shards, page by page. `shards` has the same order at each page; None stands for
+    one that does not exist. Unless `is_local`, every data centre is asked."""
 
     engine: Engine
     shards: Sequence[Queue | None]
@@ -73,7 +73,8 @@ class Listing:
         return self.engine.store if self.is_local or everywhere is None else everywhere
 
     async def read_page(self, cursor: Cursor) -> ExportPage:
-        """Any page may be empty. Raises StoreUnavailable, OutcomeUnknown."""
+        """Returns the page that begins at the cursor. Any page may be empty. Raises StoreUnavailable,
+        OutcomeUnknown."""
         if cursor.part >= len(self.shards):
             return ExportPage([], set(), [], None)
         shard, coherence = self.shards[cursor.part], self.engine.coherence
@@ -96,7 +97,7 @@ class Listing:
         return ExportPage(await self._add_states(shard, messages), expired, damaged, following)
 
     async def _find_end(self, shard: Queue) -> int:
-        """Above every message that is there now, even if a clock has been set back."""
+        """Returns an address above every message that is there now, even if a clock has been set back."""
         end = ids.first_at(self.engine.clock.now_ms() + SKEW_MS_MAX)
         async for _ in self._source.scan(shard, end, ids.END):
             return ids.END
@@ -136,7 +137,7 @@ class Listing:
         return cursor._replace(found=found)
 
     async def _read(self, shard: Queue, addresses: Sequence[int]) -> tuple[list[Message], int]:
-        """The first of these messages that fill a page, and how many addresses that has used up."""
+        """Returns the first of these messages that fill a page, and how many addresses that has used up."""
         messages: list[Message] = []
         size = 0
         for start in range(0, len(addresses), READ_AT_ONCE):

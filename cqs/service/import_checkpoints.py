@@ -27,7 +27,8 @@ from cqs.service.import_messages import Imported
 
 
 class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A stored format. `pending` has the addresses of a batch that does not count yet, by shard."""
+    """Holds an import's progress, in a format that is stored. `pending` has the addresses of a batch that does not
+    count yet, by shard."""
 
     checkpoint: str = ""
     pending: dict[int, list[str]] = {}
@@ -41,7 +42,7 @@ async def advance(
     engine: Engine, queue: Queue, import_id: str, old: str, new: str, imports: Sequence[Imported], sender_id: str
 ) -> str:
     """If the import's checkpoint is `old`, stores the checked messages and makes it `new`. Returns the checkpoint as it
-    is then; "" = there is none. Safe to repeat. Raises as `import_messages.store`."""
+    is then, or "" if there is none. Safe to repeat. Raises as `import_messages.store`."""
     name = f"import {queue.storage_id} {import_id}"
     text = await engine.store.read_checkpoint(name)
     record = msgspec.json.decode(text or "{}", type=_Record)
@@ -66,7 +67,8 @@ async def advance(
 
 
 async def _undo(engine: Engine, shard: Queue, addresses: Sequence[int]) -> None:
-    """Only messages that were stored are reported as deleted. A slow node may yet report the others as sent."""
+    """Deletes the messages of a batch that was not completed. Only messages that were stored are reported as deleted. A
+    slow node may yet report the others as sent."""
     write_path, stored = engine.coherence.write_path, await engine.store.filter_stored(shard, addresses)
     if stored:
         await write_path.delete(shard, sorted(stored))

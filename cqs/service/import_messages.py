@@ -27,7 +27,7 @@ from cqs.store.interface import Wanted
 
 
 class Imported(msgspec.Struct, frozen=True, kw_only=True):
-    """A message and its past; 0 and None = it has none."""
+    """Holds a message to import, with its history. What the history lacks is 0 or None."""
 
     given: MessageInput
     visible_ms: int = 0
@@ -38,7 +38,7 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Part(NamedTuple):
-    """The messages of an import that go to one shard, and their indexes in the import."""
+    """Holds the messages of an import that go to one shard, and their indexes in the import."""
 
     shard: Queue
     indexes: Sequence[int]
@@ -50,7 +50,8 @@ class Part(NamedTuple):
 
 
 def check(given: MessageInput, settings: Settings) -> None:
-    """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
+    """Checks an imported message as `message_rules.check` does, but without the rules that a queue may have got after
+    it took the message."""
     for added in filter(failure.is_added, given.attributes):
         message_rules.check_attribute(added)
     own = failure.remove_failure(given.attributes)
@@ -58,7 +59,8 @@ def check(given: MessageInput, settings: Settings) -> None:
 
 
 def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:
-    """A pool keeps a far vesting time, so it refuses one that its retention does not reach."""
+    """Raises InvalidParameterValue if a pool's message would expire before it becomes visible. Other queues shorten
+    such a delay."""
     if queue.pool is not None and visible_ms >= now_ms + queue.settings.retention_ms:
         raise InvalidParameterValue.of(visible_ms, "VisibleAt", "Must be within the queue's MessageRetentionPeriod.")
 
@@ -80,7 +82,7 @@ def place(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: 
 
 
 async def append(engine: Engine, parts: Sequence[Part]) -> list[str]:
-    """As `store`."""
+    """Stores the parts that `place` has made, and returns the ids in the order of the import. Raises as `store`."""
     stored: dict[int, str] = {}
     for part in parts:
         with after_a_write("Only some of the messages were stored.") if stored else nullcontext():
@@ -107,8 +109,9 @@ def _relax(settings: Settings) -> Settings:
 
 
 def _build_message(queue: Queue, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
-    """A FIFO queue delays every message from its sent time, so that is set back by the part of the delay that is
-    over. An expired message stays so where that makes it a dead letter; elsewhere it would be lost."""
+    """Builds the stored form of an imported message. A FIFO queue delays every message from its sent time, so that is
+    set back by the part of the delay that is over. An expired message stays so where that makes it a dead letter;
+    elsewhere it would be lost."""
     given, settings, is_fifo = one.given, queue.settings, queue.settings.is_fifo
     delay_max_ms = settings.delay_ms if is_fifo else settings.retention_ms if queue.pool else limits.DELAY_S_MAX * 1_000
     delay_ms = min(max(one.visible_ms - now_ms, 0), delay_max_ms)

@@ -24,12 +24,14 @@ from cqs.util.json_syntax import find_mistake_in_line
 
 
 class LineFormat(StrEnum):
+    """Says whether a line is a message's body, or a JSON object that describes the message."""
+
     TEXT = "text"
     JSON = "json"
 
 
 class Line(NamedTuple):
-    """A line and its message. `number` counts from 1, empty lines included."""
+    """Holds a line of input and the message that was parsed from it. `number` counts from 1, empty lines included."""
 
     number: int
     text: str
@@ -53,8 +55,8 @@ _decoder = msgspec.json.Decoder(_JsonMessage, float_hook=str)  # a Number keeps 
 
 
 def parse_lines(texts: Iterable[str], line_format: LineFormat) -> Iterator[Line]:
-    """Skips empty lines, since no message may be empty. Raises InvalidParameterValue, which names the line; the rules
-    of the queue are not checked."""
+    """Yields the message of each line. Skips empty lines, since no message may be empty. Raises InvalidParameterValue,
+    which names the line; the rules of the queue are not checked."""
     for number, text in enumerate(texts, 1):
         if line_format is LineFormat.TEXT:
             if text:
@@ -70,7 +72,8 @@ def parse_lines(texts: Iterable[str], line_format: LineFormat) -> Iterator[Line]
 
 
 def parse_attribute(name: str, data_type: str, value: str) -> Attribute:
-    """A binary value is written in base64. Raises InvalidParameterValue."""
+    """Builds a message attribute from the text of its value. A binary value is written in base64. Raises
+    InvalidParameterValue."""
     if data_type.partition(".")[0] != "Binary":
         return Attribute(name, data_type, value.encode("utf-8", "surrogatepass"))
     try:
@@ -80,8 +83,8 @@ def parse_attribute(name: str, data_type: str, value: str) -> Attribute:
 
 
 def batch_lines(lines: Iterable[Line]) -> Iterator[list[Line]]:
-    """Batches that fit one call, by number and by size, with room for the protocol's escapes. If `lines` raises, the
-    lines before that are yielded first."""
+    """Yields batches that fit one call, by number and by size, with room for the protocol's escapes. If `lines` raises,
+    the lines before that are yielded first."""
     batch: list[Line] = []
     size = 0
     try:

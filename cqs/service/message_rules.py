@@ -27,7 +27,7 @@ NO_DEDUP_ID = (
 
 
 class MessageInput(msgspec.Struct, frozen=True, gc=False):
-    """A message to be sent. `delay_ms` None = the queue's delay."""
+    """Holds a message as its sender gave it, before it has an id. If `delay_ms` is None, the queue's delay applies."""
 
     body: str
     attributes: tuple[Attribute, ...] = ()
@@ -40,14 +40,14 @@ class MessageInput(msgspec.Struct, frozen=True, gc=False):
 
 
 def size_of(given: MessageInput) -> int:
-    """Bytes that count towards SQS's limits: the body, and the names, types and values of attributes."""
+    """Returns the bytes that count towards SQS's limits: the body, and the names, types and values of attributes."""
     body = given.body
     size = len(body) if body.isascii() else len(body.encode(errors="surrogatepass"))
     return size + sum(attribute.size for attribute in given.attributes) if given.attributes else size
 
 
 def check_copy(given: MessageInput, settings: Settings) -> None:
-    """As `check`, but a job's id does not count towards the limits."""
+    """Checks a resent or imported message as `check` does, but a job's id does not count towards the limits."""
     added = [one for one in given.attributes if is_job_id(one)]
     for one in added:
         check_attribute(one)
@@ -57,7 +57,7 @@ def check_copy(given: MessageInput, settings: Settings) -> None:
 
 
 def check(given: MessageInput, settings: Settings) -> None:
-    """Raises the error that SQS gives for this draft on a queue with these settings; returns if it can be sent."""
+    """Checks that a queue with these settings takes the message, and raises SQS's error if it does not."""
     body = given.body
     if not body:
         raise MissingParameter.named("MessageBody")
@@ -89,7 +89,7 @@ def check(given: MessageInput, settings: Settings) -> None:
 
 
 def check_attempt(settings: Settings, attempt_id: str) -> None:
-    """Of a receive. Raises InvalidParameterValue."""
+    """Checks a receive's attempt id, which only a FIFO queue takes. Raises InvalidParameterValue."""
     if attempt_id and not settings.is_fifo:
         raise InvalidParameterValue.of(
             attempt_id,
@@ -107,8 +107,8 @@ def check_id(parameter: str, value: str) -> None:
 
 
 def dedup_id_of(given: MessageInput, settings: Settings) -> str:
-    """The explicit deduplication id, else the body's SHA-256 if the queue has content-based deduplication, else "".
-    FIFO; call after `check`."""
+    """Returns the explicit deduplication id, else the body's SHA-256 if the queue has content-based deduplication, else
+    "". Call it for a FIFO queue, after `check`."""
     if given.dedup_id is not None or not settings.is_content_dedup:
         return given.dedup_id or ""
     return sha256(given.body.encode()).hexdigest()
@@ -145,7 +145,7 @@ def _check_text(text: str) -> None:
 
 
 def check_attribute(attribute: Attribute) -> None:
-    """Raises InvalidParameterValue."""
+    """Checks the name, type and value of a message attribute. Raises InvalidParameterValue."""
     name = attribute.name
     if not limits.ATTRIBUTE_NAME.fullmatch(name):
         raise InvalidParameterValue(_name_fault(name))

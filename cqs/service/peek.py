@@ -42,11 +42,12 @@ COLLECTED_MAX, PAGES_MAX = 1_000, 20
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """All given fields must match; None = any. `text` is a part of the body, as `contains` finds it."""
+    """Selects the messages that a peek returns. Every field that is not None must match. `text` is a part of the body,
+    as `contains` finds it."""
 
     text: str | None = None
     message_id: str | None = None
-    """Or the id of a job."""
+    """The id of a message or of a job."""
     any_id: frozenset[str] | None = None
     group: str | None = None
     tenant: str | None = None
@@ -54,7 +55,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     attribute_value: str | None = None
 
     def admits(self, entry: Entry) -> bool:
-        """The part of the filter that needs no content."""
+        """Returns whether the entry's group and tenant match, which can be told without reading the message."""
         return self.group in (None, entry.group) and (self.tenant is None or self.tenant == tenant_of(entry.group))
 
     def matches(self, message: Message) -> bool:
@@ -81,7 +82,7 @@ _EVERYTHING = Filter()
 
 
 class Peeked(msgspec.Struct, frozen=True):
-    """A message with its state in the cache."""
+    """Holds a message that was read without receiving it, with its state of delivery."""
 
     message: Message
     state: State
@@ -102,7 +103,8 @@ class Peeked(msgspec.Struct, frozen=True):
 
 
 class PeekPage(msgspec.Struct, frozen=True):
-    """`after` continues it; None = there are no more."""
+    """Holds the matches of one peek, and how many messages it scanned. `after` is the cursor of the next page, or None
+    on the last."""
 
     found: list[Peeked]
     scanned: int
@@ -110,7 +112,7 @@ class PeekPage(msgspec.Struct, frozen=True):
 
 
 def is_by_zone(queue: Queue, wanted: Filter) -> bool:
-    """Whether `peek` reads a pool's own index: zone by zone, with cursors that are no addresses."""
+    """Returns whether `peek` reads a pool's own index: zone by zone, with cursors that are no addresses."""
     return queue.pool is not None and (wanted.group is not None or wanted.tenant is not None)
 
 
@@ -126,9 +128,9 @@ async def peek(
     is_browsing: bool = False,
     bytes_max: int | None = None,
 ) -> PeekPage:
-    """Messages in that state in order of their addresses, from above `after`. On Redis this walks the queue. Browsing
-    costs only what the page costs: it looks at `scan_max` positions roughly in queue order (see `QueueCache.browse`),
-    and `after` is the one its previous page returned. `bytes_max` replaces PAGE_BYTES_MAX. Raises
+    """Returns messages in that state in order of their addresses, from above `after`. On Redis this walks the queue.
+    Browsing costs only what the page costs: it looks at `scan_max` positions roughly in queue order (see
+    `QueueCache.browse`), and `after` is the one its previous page returned. `bytes_max` replaces PAGE_BYTES_MAX. Raises
     InvalidParameterValue, CacheUnavailable, StoreUnavailable."""
     _check("MaxResults", count_max, COUNT_MAX)
     _check("ScanLimit", scan_max, SCAN_MAX)
@@ -168,7 +170,7 @@ async def peek(
 
 
 async def collect(engine: Engine, queue: Queue, states: Sequence[State]) -> tuple[list[Peeked], bool]:
-    """All messages in these states, state by state, and whether a limit ended the list: COLLECTED_MAX messages,
+    """Returns all messages in these states, state by state, and whether a limit ended the list: COLLECTED_MAX messages,
     PAGE_BYTES_MAX in all, or PAGES_MAX pages of one state. A message whose state changes meanwhile may be missed, but
     is not listed twice. Raises as `peek`."""
     found: dict[int, Peeked] = {}
@@ -219,9 +221,9 @@ async def browse(engine: Engine, queue: Queue, state: State, count: int, after: 
 
 
 async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool = False) -> Peeked:
-    """The message with this address as text, or else what `search` finds: a moved message or a job by its id.
-    `is_acting`: to change it, which may move the queue's home here. Raises ResourceNotFound, CacheUnavailable,
-    StoreUnavailable."""
+    """Returns the message with this address as text, or else what `search` finds: a moved message or a job by its id.
+    `is_acting` says that the caller will change it, which may move the queue's home here. Raises ResourceNotFound,
+    CacheUnavailable, StoreUnavailable."""
     filler, address = engine.coherence.filler, ids.parse(message_id.lower())
     for shard in queue.list_readable():
         await (filler.fill if is_acting else filler.fill_for_peek)(shard)
@@ -236,7 +238,7 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
 
 
 async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
-    """The message's entry in the cache, or else according to the store."""
+    """Returns the message's entry in the cache, or else according to the store."""
     (cached,) = await engine.cache.lookup(shard_of(shard), [address])
     if cached is not None:
         return cached
@@ -247,9 +249,9 @@ async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
 async def search(
     engine: Engine, queue: Queue, wanted: Collection[str], zone: str | None = None
 ) -> tuple[dict[str, Peeked], bool]:
-    """A message for each of these ids of messages or jobs that is found, and whether the others are surely absent. No
-    index has them, so this reads up to SCAN_MAX messages of each state, first those stored since the oldest id was
-    made. With a pool's `zone`, only its messages count, and as many of them are read before. Raises as `peek`."""
+    """Searches for messages or jobs by id. Returns those found, and whether the others are surely absent. No index has
+    them, so this reads up to SCAN_MAX messages of each state, first those stored since the oldest id was made. With a
+    pool's `zone`, only its messages count, and as many of them are read before. Raises as `peek`."""
     found: dict[str, Peeked] = {}
     missing = set(wanted)
     since_ms = min(map(ids.read_time_ms, wanted))
@@ -295,8 +297,8 @@ async def _fill(engine: Engine, queue: Queue) -> None:
 
 
 async def _load(engine: Engine, queue: Queue, placed: Sequence[tuple[Entry, int]]) -> dict[int, Peeked]:
-    """The messages of these entries, each given with its shard: by address, in order, and without those that are
-    gone."""
+    """Returns the messages of these entries, each given with its shard: by address, in order, and without those that
+    are gone."""
     known = {entry.address: entry.message for entry, _ in placed if entry.message is not None}
     missing = [(entry.address, number) for entry, number in placed if entry.message is None]
     for shard, indexes in split_by_shard(queue, [number for _, number in missing]):
@@ -317,7 +319,7 @@ def _check(parameter: str, value: int, value_max: int) -> None:
 async def with_messages(
     engine: Engine, account: str, prefix: str, after: str, limit: int | None
 ) -> tuple[list[Queue], bool]:
-    """Queues that hold messages in any state, as `Registry.page`, and whether there may be more. Raises
+    """Returns the queues that hold messages in any state, as `Registry.page`, and whether there may be more. Raises
     CacheUnavailable."""
     found: list[Queue] = []
     wanted = limit or limits.LIST_RESULTS_MAX

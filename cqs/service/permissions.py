@@ -86,7 +86,7 @@ async def allow_topic(engine: Engine, queue: Queue, topic_arn: str) -> None:
 
 
 def add_topic_statement(text: str, queue_arn: str, topic_arn: str) -> str:
-    """The policy, which may be "", with a statement that lets this topic send, unless it has that one. Raises
+    """Returns the policy, which may be "", with a statement that lets this topic send, unless it has that one. Raises
     InvalidAttributeValue, OverLimit."""
     statement = {
         "Effect": "Allow",
@@ -141,7 +141,8 @@ def _policy_of(queue: Queue) -> dict[str, object]:
 
 
 def _read_policy(text: str, queue_arn: str) -> dict[str, object]:
-    """The queue's policy, or a new one without statements. Raises InvalidAttributeValue if it is not an object."""
+    """Returns the queue's policy, or a new one without statements. Raises InvalidAttributeValue if it is not an
+    object."""
     if not text:
         return {"Version": POLICY_VERSION, "Id": f"{queue_arn}/SQSDefaultPolicy", "Statement": []}
     try:

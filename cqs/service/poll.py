@@ -30,13 +30,15 @@ from cqs.util.fair_semaphore import Permit
 
 T = TypeVar("T")
 _TAKES_MAX = 100
-"""Per poll, for the case that all messages taken are dead letters or damaged, or that the window has run dry."""
+"""The most takes of one poll, for the case that all messages taken are dead letters or damaged, or that the window has
+run dry."""
 _TOP_UP_S_MAX = 2.0
 """How long a poll waits for such a window, however slow the store is and however many others take what arrives."""
 
 
 class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
-    """What a client asks for; None = the queue's setting. `attempt_id` only on FIFO queues."""
+    """Describes what a receive asks for. A timeout that is None stands for the queue's setting. Only FIFO queues take
+    an `attempt_id`."""
 
     count_max: int = 1
     visibility_ms: int | None = None
@@ -51,7 +53,7 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     is_pop: bool = False
     """As on a queue with single delivery: the messages are deleted; `visibility_ms` and `attempt_id` have no effect."""
     permit: Permit | None = None
-    """For the memory of the messages; None = no limit. The caller gives it empty, and releases it."""
+    """Reserves memory for the messages; without it there is no limit. The caller gives it empty, and releases it."""
     needs_lease: bool = False
     """Raises UnsupportedOperation rather than pop."""
     turns: int = 1
@@ -61,7 +63,7 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
-    """A message on its way to a client."""
+    """Holds a received message on its way to a client, with its lease and its receipt handle."""
 
     message: Message
     received: Received
@@ -70,7 +72,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
 
 
 class Polled(msgspec.Struct, frozen=True):
-    """The result of one poll. `is_from_store`: the cache could not be used."""
+    """Holds the messages that one poll has found. `is_from_store` says that the cache could not be used."""
 
     deliveries: list[Delivery]
     is_over_limit: bool = False
@@ -78,7 +80,7 @@ class Polled(msgspec.Struct, frozen=True):
     is_registered: bool = False
     """Its last take was a waiting one, and found the shard empty."""
     turns: Mapping[int, int] | None = None
-    """By address, the take that found each message; None = there was one take."""
+    """The number of the take that found each message, by address. It is None if there was only one take."""
 
 
 _PollShard = Callable[[Engine, Queue, ReceiveRequest, TakeRequest], Awaitable[Polled]]
@@ -93,8 +95,8 @@ def poll(
     will_wait: bool = False,
     woken_for: int | None = None,
 ) -> Awaitable[Polled]:
-    """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, the receive
-    waits; on a queue of several shards a waiting poll must follow. `woken_for`: the shard to ask first."""
+    """Takes messages without waiting for new ones, all from one shard. `will_wait` says that the receive waits if this
+    finds none; on a queue of several shards a waiting poll must then follow. `woken_for` is the shard to ask first."""
     settings, is_one_shard = queue.settings, queue.layout is None or queue.layout.readable == 1
     take = TakeRequest(
         count_max=request.count_max,
@@ -137,8 +139,9 @@ async def _poll_any_shard(
     will_wait: bool,
     woken_for: int | None,
 ) -> Polled:
-    """A short poll gives up when others were faster on a shard that had messages. A waiting one tries all such shards,
-    since only its take registers it there. A retry must first find the shard of its attempt."""
+    """Polls the shards of a queue until one delivers. A short poll gives up when others were faster on a shard that had
+    messages. A waiting one tries all such shards, since only its take registers it there. A retry must first find the
+    shard of its attempt."""
     router = engine.coherence.router
 
     async def ask(shard: Queue) -> Polled:
@@ -165,7 +168,8 @@ async def _poll_any_shard(
 
 
 async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest) -> Polled:
-    """Its duration counts for the queue if it found messages."""
+    """Takes and leases messages of one shard, and moves the dead letters that it meets. Its duration counts in the
+    queue's metrics if it found messages."""
     started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
     for _ in _limit_takes(engine):
         taken = await read_path.take(queue, take, request.is_cache_only)
@@ -181,7 +185,9 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             may_have_more = taken.is_unfinished
         if taken.received:
             leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay)
-            received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)
+            received = await (
+                _await_with_shrunk_permit(request, taken.received, leasing) if queue.settings.is_fifo else leasing
+            )
             if received:
                 polled = _deliver(engine, queue, request, received, started_ns, is_from_store=False)
                 return polled if turns is None else msgspec.structs.replace(polled, turns=turns)
@@ -212,7 +218,7 @@ async def _take_turns(
 async def _pop_shard(
     is_wanted: Callable[[], bool], engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest
 ) -> Polled:
-    """As `_poll_shard`."""
+    """Takes messages of one shard, and deletes them before they are delivered. It is timed like `_poll_shard`."""
     started_ns, coherence = perf_counter_ns(), engine.coherence
     for _ in _limit_takes(engine):
         async with coherence.pop_path.pin():
@@ -225,7 +231,7 @@ async def _pop_shard(
                     continue
                 return _report_nothing(take, taken)
             popping = coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
-            popped = await _lend_room(request, taken.received, popping)
+            popped = await _await_with_shrunk_permit(request, taken.received, popping)
         if popped is None:
             return Polled([], is_from_store=True)
         if popped:
@@ -234,6 +240,7 @@ async def _pop_shard(
 
 
 def _limit_takes(engine: Engine) -> Iterator[None]:
+    """Yields once for each take that a poll may make, within _TAKES_MAX and _TOP_UP_S_MAX."""
     yield
     until_s = engine.clock.monotonic_s() + _TOP_UP_S_MAX
     for _ in range(_TAKES_MAX - 1):
@@ -247,7 +254,7 @@ def _report_nothing(take: TakeRequest, taken: Taken) -> Polled:
     return Polled([], is_over_limit=taken.is_over_limit, is_registered=take.is_waiting and is_empty)
 
 
-async def _lend_room(request: ReceiveRequest, taken: Sequence[Received], write: Awaitable[T]) -> T:
+async def _await_with_shrunk_permit(request: ReceiveRequest, taken: Sequence[Received], write: Awaitable[T]) -> T:
     """Awaits a write to the store, with the permit shrunk to what was taken: the more receives share a commit, the
     faster they are. It has its size again afterwards, since another take may follow."""
     permit = request.permit

@@ -10,7 +10,7 @@ from cqs.queue import Settings
 
 
 def to_attributes(settings: Settings, fields: frozenset[str] | None = None) -> dict[str, str]:
-    """The texts of these fields; None = all fields that differ from the defaults."""
+    """Returns these fields as SQS attributes. Without `fields`, it returns all that differ from the defaults."""
     base, texts = Settings(), {}
     for field in Settings.__struct_fields__:
         option, value = BY_FIELD[field], getattr(settings, field)

@@ -15,7 +15,7 @@ FIFO_SUFFIX = ".fifo"
 
 
 def check_name(name: str, *, is_fifo: bool) -> None:
-    """Raises InvalidParameterValue: names of FIFO queues end with `.fifo`, other names do not."""
+    """Checks a queue's name, which must end with `.fifo` exactly if the queue is FIFO. Raises InvalidParameterValue."""
     if is_fifo and not (limits.QUEUE_NAME.fullmatch(name) and name.endswith(FIFO_SUFFIX)):
         raise InvalidParameterValue(
             "The name of a FIFO queue can only include alphanumeric characters, hyphens, or underscores, must end with "
@@ -28,8 +28,8 @@ def check_name(name: str, *, is_fifo: bool) -> None:
 
 
 def check_type(changes: Mapping[str, object], *, is_fifo: bool) -> None:
-    """Raises InvalidAttributeName for a FIFO-only attribute on a standard queue, InvalidAttributeValue for a change of
-    type."""
+    """Checks that the attributes suit the type of the queue. Raises InvalidAttributeName for a FIFO-only attribute on a
+    standard queue, InvalidAttributeValue for a change of type."""
     for name, option in ATTRIBUTES.items():
         if option.field in changes and not option.suits(is_fifo=is_fifo):
             if name in FIFO_SWITCHES:
@@ -40,8 +40,8 @@ def check_type(changes: Mapping[str, object], *, is_fifo: bool) -> None:
 
 
 def with_encryption(changes: Mapping[str, object]) -> dict[str, object]:
-    """The changes plus their consequence: a queue has one kind of encryption, so setting one disables the other. Raises
-    InvalidAttributeName if both are requested."""
+    """Returns the changes plus their consequence: a queue has one kind of encryption, so setting one disables the
+    other. Raises InvalidAttributeName if both are requested."""
     is_kms, is_managed = bool(changes.get("kms_key_id")), bool(changes.get("is_sse_managed"))
     if is_kms and is_managed:
         raise InvalidAttributeName(
@@ -63,8 +63,9 @@ def check_throughput(settings: Settings) -> None:
 
 
 def check_redrive(registry: Registry, source: QueueName, region: str | None, settings: Settings) -> None:
-    """Raises InvalidParameterValue unless the dead-letter queue is the queue itself, or exists, is of the same account,
-    region and type, and allows this queue to use it. `region` None = any."""
+    """Checks a queue's redrive policy. Raises InvalidParameterValue unless the dead-letter queue is the queue itself,
+    or exists, is of the same account, region and type, and allows this queue to use it. If `region` is None, any region
+    passes."""
     redrive = settings.redrive
     if redrive is None:
         return

@@ -35,7 +35,8 @@ RACES_MAX = 100
 
 
 def check_version(queue: Queue, version: int | None) -> None:
-    """For a change that was based on this version of the queue (None = any). Raises ServiceUnavailable."""
+    """Raises ServiceUnavailable if the queue no longer has the version on which a change was based. None accepts any
+    version."""
     if version is not None and queue.version != version:
         raise ServiceUnavailable(
             "Somebody else has changed this queue meanwhile. Reload the page and make your change again."
@@ -77,8 +78,8 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """`after` with all that follows from its tags. `before` is None for a new queue. Raises InvalidParameterValue,
-    UnsupportedOperation, StoreUnavailable."""
+    """Returns `after` with all that follows from its tags. `before` is None for a new queue. Raises
+    InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
     after = delivery_update.derive(engine, before, await pause_update.derive(engine, before, after))
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
@@ -88,8 +89,9 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 
 
 async def create(engine: Engine, queue: Queue) -> Queue:
-    """As the store's `create`. Resolves an unknown outcome as `_save` does, or the queue could appear unexpectedly at
-    the next start. Raises StoreUnavailable, OutcomeUnknown."""
+    """Stores a new queue unless its name is taken, and returns the queue that has the name now. Resolves an unknown
+    outcome as `_save` does, or the queue could appear unexpectedly at the next start. Raises StoreUnavailable,
+    OutcomeUnknown."""
     present: Queue | None = None
 
     async def write() -> bool:
@@ -108,8 +110,9 @@ async def create(engine: Engine, queue: Queue) -> Queue:
 
 
 async def drop(engine: Engine, queue: Queue) -> bool:
-    """As the store's `drop`. Resolves an unknown outcome as `_save` does: a deleted queue left in the registry would
-    accept messages that are gone after the next start. Raises StoreUnavailable, OutcomeUnknown."""
+    """Deletes the queue from the store, and returns whether it was there. Resolves an unknown outcome as `_save` does:
+    a deleted queue left in the registry would accept messages that are gone after the next start. Raises
+    StoreUnavailable, OutcomeUnknown."""
     newest = engine.registry.get_newest(queue)
     await engine.coherence.registry_sync.announce_changing(newest)
     return await _write(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
@@ -123,7 +126,7 @@ async def _write(
     *,
     is_destructive: bool = False,
 ) -> bool:
-    """As `write_logged`, and notes the change for the change log."""
+    """Runs a write of a queue through `write_logged`, and notes it for the change log."""
     change = describe_queue(before, after)
     return await note_write(write_logged(engine, before, after, write, is_destructive=is_destructive), change)
 
@@ -150,8 +153,8 @@ def reporting_in_doubt(engine: Engine, queue: Queue) -> Iterator[None]:
 
 
 async def _save(engine: Engine, queue: Queue) -> bool:
-    """As the store's `save`. If the outcome is unknown, reads the queue back: a registry that has missed a purge would
-    send new messages to a generation that is garbage."""
+    """Stores the queue's next version, and returns False if another change came first. If the outcome is unknown, reads
+    the queue back: a registry that has missed a purge would send new messages to a generation that is garbage."""
     try:
         return await engine.store.save(queue)
     except OutcomeUnknown:

@@ -80,9 +80,9 @@ async def create(
 async def change_settings(
     engine: Engine, queue: Queue, changes: dict[str, object], version: int | None = None
 ) -> Queue:
-    """Returns the changed queue. The settings apply from now on, also to stored messages (retention, redrive, a FIFO
-    queue's delay). All or none. Raises as `create`, QueueDoesNotExist, and ServiceUnavailable if the queue no longer
-    has this version."""
+    """Changes a queue's settings, and returns the changed queue. The settings apply from now on, also to stored
+    messages (retention, redrive, a FIFO queue's delay). All or none. Raises as `create`, QueueDoesNotExist, and
+    ServiceUnavailable if the queue no longer has this version."""
     queue_rules.check_type(changes, is_fifo=queue.settings.is_fifo)
     implied = queue_rules.with_encryption(changes)
     await _load_dead_letter_queue(engine, msgspec.structs.replace(queue.settings, **implied))
@@ -134,8 +134,9 @@ async def delete(engine: Engine, queue: Queue) -> None:
 
 
 async def purge(engine: Engine, queue: Queue) -> None:
-    """When it returns, all messages sent before this call are gone; messages sent later are kept. Raises
-    PurgeQueueInProgress within 60 s of the last purge (if that rule is on), and as `delete`."""
+    """Empties the queue by beginning a new generation of it. When it returns, all messages sent before this call are
+    gone; messages sent later are kept. Raises PurgeQueueInProgress within 60 s of the last purge (if that rule is on),
+    and as `delete`."""
     before = await engine.coherence.registry_sync.reread(queue)  # A purge that this node missed would pass for its own.
     _check_purge(engine, before)
     await engine.coherence.filler.create_empty(_next_generation(engine, before))
@@ -157,26 +158,27 @@ async def purge(engine: Engine, queue: Queue) -> None:
 
 
 def page(engine: Engine, account: str, prefix: str, token: str, limit: int | None) -> tuple[list[Queue], str]:
-    """Queues whose names start with `prefix`, in order, and the token of the next page, "" if there is none. Without a
-    limit: at most 1,000, and no token (SQS). Raises InvalidParameterValue for an invalid token."""
+    """Returns the queues whose names start with `prefix`, in order, and the token of the next page, "" if there is
+    none. Without a limit: at most 1,000, and no token (SQS). Raises InvalidParameterValue for an invalid token."""
     found = engine.registry.page(account, prefix, read_page_token(token), (limit or limits.LIST_RESULTS_MAX) + 1)
     return _to_page(found, limit)
 
 
 def dead_letter_sources(engine: Engine, queue: Queue, token: str, limit: int | None) -> tuple[list[Queue], str]:
-    """Queues that have this one as their dead-letter queue; paginated like `page`."""
+    """Returns the queues that have this one as their dead-letter queue; paginated like `page`."""
     found = engine.registry.sources(queue, read_page_token(token), (limit or limits.LIST_RESULTS_MAX) + 1)
     return _to_page(found, limit)
 
 
 def write_page_token(name: str) -> str:
-    """The NextToken of a listing: the last name shown. So queues created or deleted between two pages make no other
-    queue appear twice or be skipped."""
+    """Returns the NextToken of a listing: the last name shown. So queues created or deleted between two pages make no
+    other queue appear twice or be skipped."""
     return urlsafe_b64encode(name.encode()).decode()
 
 
 def read_page_token(token: str) -> str:
-    """The name that was given to `write_page_token`, "" for ""; raises InvalidParameterValue for any other text."""
+    """Returns the name that was given to `write_page_token`, "" for ""; raises InvalidParameterValue for any other
+    text."""
     if not token:
         return ""
     try:
@@ -228,7 +230,8 @@ def draw_uid(engine: Engine) -> int:
 
 
 async def _create_ready(engine: Engine, queue: Queue) -> Queue:
-    """The queue as the store has it now: this one, or the one of a concurrent create that was faster."""
+    """Prepares the cache for a new queue, and stores it. Returns the queue as the store has it now: this one, or the
+    one of a concurrent create that was faster."""
     await engine.coherence.filler.create_empty(queue)
     try:
         created = await queue_update.create(engine, queue)

@@ -23,11 +23,11 @@ POLL_S = 1.0
 """While nothing wakes them (the cache can't, or too many messages are in flight), a queue's waiting receives together
 poll at this interval."""
 OnDisconnect = Callable[[Callable[[], None] | None], None]
-"""Registers what to call when the client disconnects; None = nothing any more."""
+"""Registers what to call when the client disconnects. None removes the callback."""
 
 
 def _ignore_disconnect(_: Callable[[], None] | None) -> None:
-    """For a client that does not disconnect."""
+    """Does nothing, for a client that does not disconnect."""
 
 
 async def receive(
@@ -37,22 +37,24 @@ async def receive(
     is_still_wanted: Callable[[], bool],
     on_disconnect: OnDisconnect = _ignore_disconnect,
 ) -> list[Delivery]:
-    """Returns up to `count_max` messages, now hidden; [] if none came in time, the client disconnected, or
-    `is_still_wanted`, called after each wait and before a pop deletes, returned False. Raises OverLimit (short poll,
-    standard queue), QueueDoesNotExist if the queue is deleted meanwhile, RequestThrottled if too many receives of the
-    account wait, Overloaded, StoreUnavailable, and what `is_still_wanted` raises; a pop also OutcomeUnknown,
-    UnsupportedOperation."""
+    """Receives messages, and waits for some if it is a long poll. Returns up to `count_max` messages, now hidden; [] if
+    none came in time, the client disconnected, or `is_still_wanted`, called after each wait and before a pop deletes,
+    returned False. Raises OverLimit (short poll, standard queue), QueueDoesNotExist if the queue is deleted meanwhile,
+    RequestThrottled if too many receives of the account wait, Overloaded, StoreUnavailable, and what `is_still_wanted`
+    raises; a pop also OutcomeUnknown, UnsupportedOperation."""
     shares = await receive_for_all(engine, queue, request, 1, is_still_wanted, on_disconnect, may_wait=True)
     return shares[0] if shares else []
 
 
 def get_wait_ms(queue: Queue, request: ReceiveRequest) -> int:
+    """Returns how long the receive may wait: as long as it asks to, or else by the queue's setting."""
     return queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
 
 
 def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest, count: int) -> bool:
-    """Whether so many equal receives may share a poll, which each may have to repeat if it gets nothing. If polls cross
-    the network, that is not worth trying for a single receive, nor while others sleep, since the queue is empty."""
+    """Returns whether `count` equal receives may share a poll, which each may have to repeat if it gets nothing. If
+    polls cross the network, that is not worth trying for a single receive, nor while others sleep, since the queue is
+    empty."""
     if not engine.tuning.is_local and (count == 1 or engine.waiters.count(queue.uid)):
         return False
     return queue.layout is None and not (request.attempt_id or queue.is_single_delivery)
@@ -69,7 +71,7 @@ async def receive_for_all(
     may_wait: bool = False,
     on_empty: Callable[[], None] | None = None,
 ) -> list[list[Delivery]]:
-    """Serves so many equal receives, and returns the messages of each that has some. Raises as `receive`.
+    """Serves `count` equal receives, and returns the messages of each that has some. Raises as `receive`.
 
     Several receives must be joinable, and may not wait. Without `may_wait` it polls once if the permit is free. A
     receive for which it then finds nothing has not been counted, and goes on with `receive`. `on_empty` is then called
@@ -149,7 +151,7 @@ async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], 
 
 
 def drop_contents(deliveries: list[Delivery]) -> None:
-    """Leaves in the list only what `release` needs."""
+    """Frees the bodies and attributes of the deliveries in place, and leaves what `release` needs."""
     replace = msgspec.structs.replace
     for index, one in enumerate(deliveries):
         message = replace(one.message, body="", attributes=())
@@ -157,7 +159,8 @@ def drop_contents(deliveries: list[Delivery]) -> None:
 
 
 def get_current(engine: Engine, queue: Queue) -> Queue:
-    """Raises QueueDoesNotExist."""
+    """Returns the registry's newest version of the queue. Raises QueueDoesNotExist if it was deleted, even if a new
+    queue has its name."""
     current = engine.registry.get(queue.key)
     if current is None or current.uid != queue.uid:
         raise QueueDoesNotExist
@@ -165,7 +168,7 @@ def get_current(engine: Engine, queue: Queue) -> Queue:
 
 
 def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
-    """Whether a pause may have held up a receive, whose wait then says nothing about the shard's load."""
+    """Returns whether a pause may have held up a receive, whose wait then says nothing about the shard's load."""
     return queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
 
 
@@ -182,8 +185,9 @@ async def _wait(
     on_disconnect: OnDisconnect,
     is_empty: bool,
 ) -> list[Delivery]:
-    """A wake-up that this receive does not use is passed on. So is one after it found messages by chance while this
-    node gets no wake-ups: there may be more. `is_empty`: it sleeps before its first poll."""
+    """Polls and sleeps in turn, until messages arrive or the wait is over. A wake-up that this receive does not use is
+    passed on. So is one after it found messages by chance while this node gets no wake-ups: there may be more. With
+    `is_empty`, it sleeps before its first poll."""
     clock, read_path = engine.clock, engine.coherence.read_path
     deadline_s = clock.monotonic_s() + wait_ms / 1000
     request = msgspec.structs.replace(request, is_waiting=True)

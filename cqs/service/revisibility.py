@@ -52,7 +52,7 @@ _log = structlog.get_logger("cqs.revisibility")
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever, step by step, with pauses until the next work is due and it is this node's turn. Survives an
+    """Reveals due messages for ever, with pauses until the next work is due and it is this node's turn. Survives an
     unavailable cache; logs when that begins and ends."""
     clock, is_failing, is_due = engine.clock, False, True
     while True:
@@ -78,8 +78,8 @@ async def run(engine: Engine) -> None:
 
 
 def _compute_pause_ms(cluster: Cluster, now_ms: int, wait_ms: float) -> float:
-    """Until this node looks again, if the next work is due in `wait_ms`. The last PAUSE_MIN_MS before its turn count as
-    part of it, or a timer that fires early would cause a second poll."""
+    """Returns the time until this node looks again, if the next work is due in `wait_ms`. The last PAUSE_MIN_MS before
+    its turn count as part of it, or a timer that fires early would cause a second poll."""
     me, others = cluster.membership.me, cluster.membership.others
     peers = [one.name for one in others if one.is_open and (one.servers, one.lost) == (me.servers, me.lost)]
     if not peers:

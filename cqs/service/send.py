@@ -45,7 +45,8 @@ Part = tuple[Queue, str, Sequence[MessageInput]]
 
 
 class Sent(msgspec.Struct, frozen=True, gc=False):
-    """The result of a send; "" and 0 = not applicable."""
+    """Holds what a sender is told of its message: the id, the digests and a FIFO sequence number. Fields that do not
+    apply are "" or 0."""
 
     message_id: str
     md5_of_body: str
@@ -55,12 +56,12 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     is_duplicate: bool = False
     """In a pool: the id is that of another message with the same key."""
     job_id: str = ""
-    """Of that other message."""
+    """For a duplicate, the job id of the message that has the key."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
-    """Durable when it returns. `producer` chooses the shard. Raises the SqsError of the rule that the message violates;
-    StoreUnavailable if nothing was stored; OutcomeUnknown if that is not known."""
+    """Checks one message and stores it durably. `producer` chooses the shard. Raises the SqsError of the rule that the
+    message violates; StoreUnavailable if nothing was stored; OutcomeUnknown if that is not known."""
     (sent,) = await _route(engine, queue, [check(engine, queue, given)], sender_id, producer)
     if isinstance(sent, SqsError):
         raise sent
@@ -68,7 +69,8 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
 
 
 async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
-    """As `send`, but its key does not make it a duplicate; see `Pools.append_copy`."""
+    """Sends a copy of a message as `send` does, except that in a pool its key does not make it a duplicate; see
+    `Pools.append_copy`."""
     message_rules.check_copy(given, queue.settings)
     if is_pool := queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
@@ -93,8 +95,9 @@ async def send_batch(
     *,
     needs_check: bool = True,
 ) -> list[Sent | SqsError]:
-    """As `send`, for several messages in one commit for each shard; results in order. A message that violates a rule
-    fails alone. `needs_check` False: for a queue of the server's own, whose messages need not follow SQS's rules."""
+    """Sends several messages as `send` does, in one commit for each shard, and returns their results in order. A
+    message that violates a rule fails alone. `needs_check` is False for a queue of the server's own, whose messages
+    need not follow SQS's rules."""
     results: list[Sent | SqsError | None] = []
     good: list[MessageInput] = []
     for given in inputs:
@@ -109,20 +112,21 @@ async def send_batch(
 
 
 def check(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
-    """Returns the message as it is to be stored. Raises the SqsError of the rule that it violates."""
+    """Checks a message against the rules of its queue, and returns it as it is to be stored. Raises the SqsError of the
+    rule that it violates."""
     message_rules.check(given, queue.settings)
     return given if queue.pool is None or engine.tuning.is_strict else _check_for_pool(engine, queue, given)
 
 
 def is_joinable(engine: Engine, queue: Queue, *, is_fifo: bool = False) -> bool:
-    """Whether its sends may share a commit with those of other standard queues, or of other FIFO queues: it is of that
-    kind, neither a pool nor sharded, and in a local store."""
+    """Returns whether the queue's sends may share a commit with those of other standard queues, or of other FIFO
+    queues: it is of that kind, neither a pool nor sharded, and in a local store."""
     return queue.settings.is_fifo == is_fifo and queue.pool is None and queue.layout is None and engine.tuning.is_local
 
 
 async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
-    """Stores one part, or several whose queues are joinable, in one commit. Results in order; only a pool's can be
-    errors. Raises as `send`."""
+    """Stores one part, or several whose queues are joinable, in one commit. Returns the results in order; only a pool's
+    can be errors. Raises as `send`."""
     started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
     appends, messages = [], list[Message]()
     for queue, sender_id, inputs in parts:
@@ -150,14 +154,15 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
 
 
 def get_delay_s_max(engine: Engine, queue: Queue) -> int:
-    """A pool allows a message to be delayed as far as its vesting time may lie ahead."""
+    """Returns the longest DelaySeconds that the queue takes. A pool allows a message to be delayed as far as its
+    vesting time may lie ahead."""
     if queue.pool is None or engine.tuning.is_strict:
         return limits.DELAY_S_MAX
     return max(limits.DELAY_S_MAX, (queue.settings.retention_ms - pool_rules.RETENTION_MARGIN_MS) // 1_000)
 
 
 def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
-    """Returns the message, delayed until its vesting time at least."""
+    """Checks the attributes that a pool reads, and returns the message, delayed until its vesting time at least."""
     if not given.attributes:
         return given
     now_ms = engine.clock.now_ms()
@@ -177,6 +182,7 @@ def _warn_of_seconds(arn: str, minute: int) -> None:
 def _route(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
 ) -> Awaitable[Sequence[Sent | SqsError]]:
+    """Chooses a shard for each checked message, and stores it there."""
     if queue.layout is None:
         return _send_to_shard(engine, queue, inputs, sender_id)
     numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
@@ -187,7 +193,8 @@ def _route(
 async def _send_to_shard(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
 ) -> Sequence[Sent | SqsError]:
-    """Concurrent sends of one sender are stored as one batch, unless one may have to wait for an id or a key."""
+    """Stores checked messages in one shard. Concurrent sends of one sender are stored as one batch, unless one may have
+    to wait for an id or a key."""
     if queue.settings.is_fifo or queue.pool is not None:
         return await send_all(engine, [(queue, sender_id, inputs)])
     key, size = ("send", queue.storage_id, queue.version, sender_id), 0
@@ -202,7 +209,7 @@ async def _send_to_shard(
 async def _append_in_order(
     engine: Engine, appends: Sequence[tuple[Queue, Sequence[Message]]], messages: Sequence[Message]
 ) -> list[Sent]:
-    """`messages`: those of all appends."""
+    """Stores FIFO messages, except duplicates, with their sequence numbers. `messages` are those of all appends."""
     parts = []
     for queue, own in appends:
         by_group = queue.settings.dedup_scope is DedupScope.GROUP
@@ -248,7 +255,8 @@ def _build_messages(
 
 
 def _build_results(messages: Sequence[Message], addresses: Sequence[int], sequences: Sequence[int]) -> list[Sent]:
-    """A FIFO message that is a duplicate is answered with the address and the sequence of the first."""
+    """Builds the answer for the sender of each message. A FIFO message that is a duplicate is answered with the address
+    and the sequence of the first."""
     message_ids = texts_of(addresses)
     return [
         Sent(

@@ -37,7 +37,7 @@ def check_tags(queue_name: str, tags: Mapping[str, str]) -> None:
 
 
 def check_new_tags(engine: Engine, queue_name: str, tags: Mapping[str, str]) -> None:
-    """As `check_tags`, and rejects invalid values of our own tags."""
+    """Checks tags as `check_tags` does, and the values of our own tags unless the server is strict."""
     check_tags(queue_name, tags)
     if not engine.tuning.is_strict:
         check_own_tags(tags)

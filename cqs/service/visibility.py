@@ -43,7 +43,7 @@ class _Change(NamedTuple):
 
 
 async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> None:
-    """Makes the message visible `timeout_ms` from now; 0 = at once. Raises ReceiptHandleIsInvalid,
+    """Makes the message visible `timeout_ms` from now, or at once for 0. Raises ReceiptHandleIsInvalid,
     ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
     QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     error = (await change_batch(engine, queue, [(handle, timeout_ms)]))[0]
@@ -52,7 +52,8 @@ async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> 
 
 
 async def change_batch(engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]]) -> list[SqsError | None]:
-    """As `change`, with one durable write for each shard. Returns the error of each, or None."""
+    """Changes several timeouts as `change` does, with one durable write for each shard. Returns the error of each, or
+    None."""
     receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
     numbers = await engine.coherence.router.locate(queue, receipts)
     wanted = [_Change(handle, receipt, ms) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]

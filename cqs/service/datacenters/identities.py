@@ -16,7 +16,7 @@ PAUSE_S = 10.0
 
 
 async def reload_identities(engine: Engine) -> None:
-    """Runs for ever; returns at once with one data centre."""
+    """Reloads users and keys every PAUSE_S, for ever. Returns at once if there is only one data centre."""
     while engine.cluster.global_store is not None and engine.accounts is not None:
         await engine.clock.sleep(PAUSE_S)
         try:

@@ -26,12 +26,13 @@ _V = TypeVar("_V")
 
 
 def has_conflict(changes: Sequence[QueueChange]) -> bool:
-    """Whether a change that not all data centres had in time may have met one of another data centre."""
+    """Returns whether a change that not all data centres had in time may have met one of another data centre."""
     return len({one.datacenter for one in changes}) > 1 and not all(one.is_shared for one in changes)
 
 
 def merge_definition(present: Queue, changes: Sequence[QueueChange]) -> Queue:
-    """`present` with the settings, tags and tenants' limits of both sides. What follows from tags is not updated."""
+    """Returns `present` with the settings, tags and tenants' limits of both sides. What follows from tags is not
+    updated."""
     settings, tags, tenants = asdict(present.settings), present.tags, _get_tenants(present)
     for before, after in _sort_edits(changes, present.uid):
         settings = _apply(settings, asdict(before.settings), asdict(after.settings))
@@ -42,8 +43,8 @@ def merge_definition(present: Queue, changes: Sequence[QueueChange]) -> Queue:
 
 
 def merge_storage(present: Queue, changes: Sequence[QueueChange]) -> Queue:
-    """`present` with the last generation and all the shards of both sides. If the other side created a queue of the
-    same name, the longer retention holds."""
+    """Returns `present` with the last generation and all the shards of both sides. If the other side created a queue of
+    the same name, the longer retention holds."""
     versions = list_versions(changes, present.uid)
     purged = max([present, *versions], key=lambda one: one.generation)
     layout, widest = present.layout, max([present, *versions], key=lambda one: one.shard_count)
@@ -66,8 +67,8 @@ def is_deleted(queue: Queue, changes: Sequence[QueueChange]) -> bool:
 
 
 def list_orphans(present: Queue | None, changes: Sequence[QueueChange]) -> list[tuple[Queue, int]]:
-    """The shards that a data centre may have sent to and that nobody reads now, oldest first. With each comes the first
-    address that no purge or deletion has removed."""
+    """Returns the shards that a data centre may have sent to and that nobody reads now, oldest first. With each comes
+    the first address that no purge or deletion has removed."""
     ends = [one for one in changes if one.is_destructive]
     seen = {shard.storage_id for shard in present.list_shards()} if present else set[int]()
     orphans = []
@@ -80,12 +81,14 @@ def list_orphans(present: Queue | None, changes: Sequence[QueueChange]) -> list[
 
 
 def _has_emptied(end: QueueChange, queue: Queue) -> bool:
-    """What all data centres knew of holds for the name. One that was alone could mean only its own queue."""
+    """Returns whether this purge or deletion applies to the queue. One that all data centres knew of also applies to
+    earlier queues of the name; one made during a partition applies only to its own queue."""
     return end.queues[0].uid == queue.uid or (end.is_shared and queue.created_ms + SKEW_MS < end.at_ms)
 
 
 def _sort_edits(changes: Sequence[QueueChange], uid: int) -> list[tuple[Queue, Queue]]:
-    """By time. Within a data centre, versions order the changes that are closer together than its clocks."""
+    """Returns the queue before and after each of its edits, in the order of time. Within a data centre, versions order
+    the changes that are closer together than its clocks."""
     edits = [one for one in changes if [queue.uid for queue in one.queues] == [uid, uid]]
 
     def compare(one: QueueChange, other: QueueChange) -> int:

@@ -60,7 +60,7 @@ _log = structlog.get_logger("cqs.reconciliation")
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever, and works on the leader; returns at once with one data centre."""
+    """Reconciles every PAUSE_S while this node leads, for ever. Returns at once if there is only one data centre."""
     while (store := engine.cluster.global_store) is not None:
         await engine.clock.sleep(PAUSE_S)
         if engine.cluster.leadership.is_held:
@@ -69,7 +69,8 @@ async def run(engine: Engine) -> None:
 
 
 async def step(engine: Engine, store: GlobalStore) -> None:
-    """One round. Raises StoreUnavailable while a data centre is unreachable."""
+    """Runs one round: merges the definitions of changed queues, and then moves their orphaned messages. Raises
+    StoreUnavailable while a data centre is unreachable."""
     began_ms = engine.clock.now_ms()
     try:
         log = await _read_log(store)
@@ -93,7 +94,7 @@ async def _read_log(store: GlobalStore, key: QueueName | None = None) -> dict[Qu
 
 
 async def _run_each(names: Sequence[_Name], work: Callable[[_Name], Awaitable[None]]) -> list[_Name]:
-    """Returns those for which the work succeeded."""
+    """Runs the work for each name, logs the failures, and returns the names for which it succeeded."""
     done = []
 
     async def attempt(name: _Name) -> None:
@@ -109,7 +110,7 @@ async def _run_each(names: Sequence[_Name], work: Callable[[_Name], Awaitable[No
 
 @dataclass(eq=False)
 class _Name:
-    """The work of one round on one queue name. Coroutines raise CqsError."""
+    """Reconciles the logged changes of one queue name, for one round. Coroutines raise CqsError."""
 
     engine: Engine
     store: GlobalStore
@@ -140,10 +141,10 @@ class _Name:
                 await self._replace(self._renew(merged))
                 return
         versions = [one.version for one in queue_merge.list_versions(self.changes, present.uid)]
-        is_rivalled = any(
+        has_version_conflict = any(
             one.version >= present.version for one in queue_merge.list_versions(self._unshared, present.uid)
         )
-        if merged != present or is_rivalled:
+        if merged != present or has_version_conflict:
             version = max([present.version, *versions]) + 1
             await self._replace(
                 replace(merged, version=version, pool=merged.pool and replace(merged.pool, version=version + 1))
@@ -162,7 +163,8 @@ class _Name:
         return replace(deleted, uid=draw_uid(self.engine), generation=0, created_ms=self.engine.clock.now_ms())
 
     async def _replace(self, new: Queue) -> None:
-        """Not if the log has grown since it was read: the merge could undo a change that it does not know."""
+        """Stores the merged definition for all data centres. Raises ServiceUnavailable if the log has grown since it
+        was read: the merge could undo a change that it does not know."""
         old, write = self.present, partial(self.store.replace, self.present, new)
         is_known = self.changes == (await _read_log(self.store, self.key))[self.key]
         if not (is_known and await write_logged(self.engine, old, new, write)):
@@ -173,7 +175,8 @@ class _Name:
             _log.warning("deleted_queue_restored", queue=new.name, reason="another data centre went on using it")
 
     def is_current(self, log: dict[QueueName, list[QueueChange]]) -> bool:
-        """False: a change is under way, or one that needs a merge has been made since."""
+        """Returns whether the merge still covers the log: no change is under way, and none that needs a merge has been
+        made since."""
         return self._unshared == [one for one in log[self.key] if not one.is_shared]
 
     async def finish(self) -> None:
@@ -217,7 +220,7 @@ class _Name:
         return self.present
 
     def _build_move(self, target: Queue, message: Message) -> Move:
-        """The message keeps its id, its age and its delay."""
+        """Gives an orphaned message a new address in the target. The message keeps its id, its age and its delay."""
         address = self.engine.addresses.next(self.engine.store.rows)
         sequence = pool_rules.read_sequence(message.attributes) if target.pool else 0
         return Move(message.address, replace(message, address=address, sequence=sequence, moved_id=message.message_id))

@@ -24,13 +24,14 @@ _log = structlog.get_logger("cqs.redrive")
 async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) -> bool:
     """Moves over-received messages to the dead-letter queue. If the store fails or the target has just been deleted,
     they stay and are taken again after their lease. The receive does not fail, and waits WAIT_S at most, since a move
-    with an unknown outcome takes as long as the store's outage. False: the move is still in progress."""
+    with an unknown outcome takes as long as the store's outage. Returns False if the move is still in progress."""
     target = engine.registry.dead_letter_queue(queue)
     return target is None or await engine.background.wait_for("dead_letter", _move(engine, queue, target, dead), WAIT_S)
 
 
 async def stop_at_damage(engine: Engine, queue: Queue, taken: Taken, attempt_id: str) -> Taken:
-    """A damaged message can't be moved, so on a FIFO queue those that were taken behind it are released."""
+    """Returns the take without the messages that would overtake a damaged dead letter. A damaged message can't be
+    moved, so on a FIFO queue those that were taken behind it are released."""
     stuck = [
         one for one in taken.dead if one.message is None and (queue.storage_id, one.address) in engine.store.damage
     ]

@@ -131,7 +131,7 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
 
 
 def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -> tuple[MoveStatus, str]:
-    """RUNNING, or how and why the task ends instead of moving another batch."""
+    """Returns rUNNING, or how and why the task ends instead of moving another batch."""
     if task.status is MoveStatus.CANCELLING:
         return MoveStatus.CANCELLED, ""
     if source is None or (task.target_arn and engine.registry.of_arn(task.target_arn) is None):
@@ -169,7 +169,8 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
 
 
 async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
-    """The shards by their oldest ready message, so that what comes back to one does not overtake the others'."""
+    """Returns the shards by their oldest ready message, so that what comes back to one does not overtake the
+    others'."""
     shards = source.list_readable()
     if len(shards) == 1:
         return shards
@@ -179,7 +180,8 @@ async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
 
 
 async def _end(engine: Engine, task: MoveTask, status: MoveStatus, failure: str) -> None:
-    """Updates the table first: a later cancel finds an ended task and can't overwrite what is being saved."""
+    """Records that the task has ended. It updates the table first: a later cancel finds an ended task and can't
+    overwrite what is being saved."""
     ended = msgspec.structs.replace(task, status=status, failure=failure)
     engine.moves.put(ended)
     await retry_forever(engine.clock, "save_move_task", lambda: engine.store.save_move_task(ended))
@@ -217,7 +219,7 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
 
 
 def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received], read: Sequence[Message]) -> str:
-    """Why nothing more may leave a FIFO queue; "" = it may."""
+    """Returns why nothing more may leave a FIFO queue, or "" if no damaged message holds it up."""
     unread = pending.keys() - {one.address for one in read} if source.settings.is_fifo else ()
     damaged = [address for address in unread if (source.storage_id, address) in engine.store.damage]
     return f"Message {ids.text_of(min(damaged))} is damaged, and its group may not overtake it." if damaged else ""
@@ -226,7 +228,7 @@ def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received],
 async def _move_part(
     engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
 ) -> str:
-    """Removes what it has moved from `pending`. Returns as `move_batch`."""
+    """Moves these messages to their targets, and removes the moved ones from `pending`. Returns as `move_batch`."""
     failure = ""
     batches: dict[int, tuple[Queue, list[Move]]] = {}
     for message in messages:
@@ -257,7 +259,8 @@ def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> 
 
 
 def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Message) -> Message:
-    """As if it were sent to the target now: a new id and time, without its history. A job keeps its own id."""
+    """Returns the message as if it were sent to the target now: with a new id and time, and without its history. A job
+    keeps its own id."""
     now_ms = engine.clock.now_ms()
     delay_ms, is_retry = target.settings.delay_ms, pool_rules.is_retry(message, source, target)
     attributes = remove_failure(message.attributes) if is_retry else message.attributes

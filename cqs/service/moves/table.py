@@ -22,18 +22,18 @@ ACTIVE = frozenset({MoveStatus.RUNNING, MoveStatus.CANCELLING})
 
 
 def source_of(task: MoveTask, registry: Registry) -> Queue | None:
-    """None when the queue is gone, even if there is a new one of its name."""
+    """Returns the queue that the task empties, or None if that is gone, even if a new queue has its name."""
     source = registry.get(task.source)
     return source if source is None or task.source_uid in (0, source.uid) else None
 
 
 def is_orphan(task: MoveTask, registry: Registry) -> bool:
-    """Whether it has ended and its source is gone."""
+    """Returns whether the task has ended and its source is gone."""
     return task.status not in ACTIVE and source_of(task, registry) is None
 
 
 class MoveTable:
-    """All tasks by handle, and by source queue, newest first. Belongs to one event loop."""
+    """Holds all tasks by handle, and by source queue, newest first. Belongs to one event loop."""
 
     def __init__(self) -> None:
         self._tasks: dict[str, MoveTask] = {}
@@ -76,11 +76,11 @@ class MoveTable:
         return [task for task in self._tasks.values() if task.status in ACTIVE]
 
     def of_source(self, source: QueueName, limit: int) -> list[MoveTask]:
-        """The newest tasks of a source queue, newest first."""
+        """Returns the newest tasks of a source queue, newest first."""
         return [self._tasks[handle] for handle in self._of_source.get(source, [])[:limit]]
 
     def newest(self) -> list[MoveTask]:
-        """The newest task of each source queue."""
+        """Returns the newest task of each source queue."""
         return [self._tasks[handles[0]] for handles in self._of_source.values() if handles]
 
     @contextlib.contextmanager

@@ -71,9 +71,9 @@ class _Handle(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def list_permissions(engine: Engine, source: Queue, target_arn: str) -> list[tuple[str, Queue]]:
-    """The permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the messages by
-    hand. Without a target, messages go back where they came from; the queues that have `source` as their dead-letter
-    queue stand for those."""
+    """Returns the permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the
+    messages by hand. Without a target, messages go back where they came from; the queues that have `source` as their
+    dead-letter queue stand for those."""
     taking = [("ReceiveMessage", source), ("DeleteMessage", source)]
     named = engine.registry.of_arn(target_arn)
     targets = [named] if target_arn else engine.registry.sources(source, "", sys.maxsize)
@@ -83,9 +83,9 @@ def list_permissions(engine: Engine, source: Queue, target_arn: str) -> list[tup
 async def start(
     engine: Engine, source_arn: str, target_arn: str, rate_max: int, allowed_arns: frozenset[str] | None = None
 ) -> str:
-    """Starts a task and returns its handle, durably. `target_arn` "": each message returns to the queue it came from.
-    `rate_max`: messages per second, 0 = unlimited. Raises ResourceNotFound if a queue does not exist,
-    InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
+    """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
+    came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
+    exist, InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
     ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown."""
     source = _source(engine, source_arn)
     if not engine.registry.sources(source, "", 1):
@@ -120,14 +120,15 @@ async def start(
 
 
 def _newest(engine: Engine, task: MoveTask) -> MoveTask:
-    """The task, started after all others of its source though the clock was set back: only the newest are kept."""
+    """Returns the task with a start after all others of its source, even if the clock was set back, since only the
+    newest are kept."""
     after_ms = max((other.started_ms + 1 for other in engine.moves.of_source(task.source, 1)), default=0)
     return msgspec.structs.replace(task, started_ms=max(task.started_ms, after_ms))
 
 
 async def _save_new(engine: Engine, task: MoveTask) -> None:
-    """If the store's outcome is unknown, reads the task back: a stored but unknown task would run after the next
-    restart, long after its caller had given it up. Raises StoreUnavailable, OutcomeUnknown."""
+    """Stores a new task. If the store's outcome is unknown, reads the task back: a stored but unknown task would run
+    after the next restart, long after its caller had given it up. Raises StoreUnavailable, OutcomeUnknown."""
     try:
         await engine.store.save_move_task(task)
     except OutcomeUnknown:
@@ -139,7 +140,8 @@ async def _save_new(engine: Engine, task: MoveTask) -> None:
 
 
 async def _fill(engine: Engine, source: Queue) -> None:
-    """A task moves as many messages as there are when it begins, so the count must be complete."""
+    """Loads the source's shards into the cache. A task moves as many messages as there are when it begins, so the count
+    must be complete."""
     for shard in source.list_readable():
         await engine.coherence.filler.fill(shard)
         if engine.cluster.election is not None:
@@ -163,9 +165,9 @@ async def _lock_source(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
 
 
 async def cancel(engine: Engine, handle: str) -> int:
-    """Returns how many messages the task has moved so far; the current batch may still add to it. Idempotent while the
-    task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if there is no such task or it
-    has ended, StoreUnavailable, OutcomeUnknown."""
+    """Asks a task to stop. Returns how many messages the task has moved so far; the current batch may still add to it.
+    Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if there
+    is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
     _source(engine, source_arn_of(handle))
     await _load(engine)
     task = engine.moves.get(handle)
@@ -180,18 +182,20 @@ async def cancel(engine: Engine, handle: str) -> int:
 
 
 async def listed(engine: Engine, source_arn: str, limit: int) -> list[MoveTask]:
-    """As `tasks_of`, including recent changes by other nodes. Also raises StoreUnavailable."""
+    """Returns a source's tasks as `tasks_of` does, after reading what other nodes have changed. Also raises
+    StoreUnavailable."""
     await _load(engine)
     return tasks_of(engine, source_arn, limit)
 
 
 def tasks_of(engine: Engine, source_arn: str, limit: int) -> list[MoveTask]:
-    """The newest tasks of a source queue, newest first, at most ten. Raises ResourceNotFound, InvalidParameterValue."""
+    """Returns the newest tasks of a source queue, newest first, at most ten. Raises ResourceNotFound,
+    InvalidParameterValue."""
     return engine.moves.of_source(_source(engine, source_arn).key, min(limit, limits.MOVE_TASKS_LISTED_MAX))
 
 
 def source_arn_of(handle: str) -> str:
-    """The source queue that a task handle names, for authorization. Raises InvalidParameterValue for an invalid
+    """Returns the source queue that a task handle names, for authorization. Raises InvalidParameterValue for an invalid
     handle."""
     try:
         return msgspec.json.decode(b64decode(handle.encode(), validate=True), type=_Handle).source_arn
@@ -227,7 +231,7 @@ def _queue(engine: Engine, arn: str, parameter: str) -> Queue:
 
 
 def missing(parameter: str) -> ResourceNotFound:
-    """The error for an ARN that names no queue, or none that the caller may know about."""
+    """Returns the error for an ARN that names no queue, or none that the caller may know about."""
     return ResourceNotFound(f"The resource that you specified for the {parameter} parameter doesn't exist.")
 
 

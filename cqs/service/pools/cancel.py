@@ -22,7 +22,8 @@ from cqs.sharding.shard import shard_of
 
 @dataclass(frozen=True, slots=True)
 class JobId:
-    """A job that is searched for unless its id is its address: in that zone, or in all."""
+    """Names a job to cancel. Unless its id is its address, it is searched for in `zone`, or in all zones if that is
+    None."""
 
     text: str
     zone: str | None
@@ -34,6 +35,8 @@ Wanted = _Indexed | JobId
 
 
 class Cancellation(StrEnum):
+    """Tells whether a message was cancelled, or why it was not."""
+
     CANCELLED = "cancelled"
     IN_FLIGHT = "in_flight"
     NOT_FOUND = "not_found"
@@ -49,8 +52,8 @@ _BY_OUTCOME = {
 
 
 async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequence[Cancellation | SqsError]:
-    """Durable when it returns. If only some shards fail, their entries do. Raises UnsupportedOperation, and as
-    `Pools.cancel`."""
+    """Deletes the wanted messages durably unless they are in flight, and returns the outcome for each. If only some
+    shards fail, their entries do. Raises UnsupportedOperation, and as `Pools.cancel`."""
     require_pool(queue)
     indexed = [(ids.parse(one.text.lower()) or 0) if isinstance(one, JobId) else one for one in wanted]
     results = list(await _cancel_indexed(engine, queue, indexed))
@@ -83,7 +86,7 @@ async def _cancel_indexed(
 
 
 async def _locate(engine: Engine, queue: Queue, addresses: Sequence[int]) -> dict[int, int]:
-    """The shard of each address that the pool has."""
+    """Returns the shard of each address that the pool has."""
     found: dict[int, int] = {}
     for shard in queue.list_readable():
         if left := [address for address in addresses if address not in found]:

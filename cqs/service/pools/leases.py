@@ -31,6 +31,8 @@ _AT_ONCE = 100
 
 
 class Kind(StrEnum):
+    """Names what a worker does with a message that it has leased."""
+
     EXTEND = "extend"
     COMPLETE = "complete"
     REQUEUE = "requeue"
@@ -38,6 +40,8 @@ class Kind(StrEnum):
 
 
 class Result(Enum):
+    """Tells a worker whether its change of a lease took effect."""
+
     DONE = "done"
     DROPPED = "dropped"
     """Deleted, since the pool has no redrive policy."""
@@ -46,7 +50,8 @@ class Result(Enum):
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
-    """`for_ms`: from now, how long an extended lease lasts or a requeued message waits."""
+    """Describes one change of a lease. `for_ms` is how long, from now, an extended lease lasts or a requeued message
+    waits."""
 
     receipt: Receipt
     kind: Kind
@@ -60,9 +65,9 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
-    """Durable when it returns; completing a message that is gone succeeds. A failed call may be partly done, and can be
-    repeated; if only some shards fail, their changes do. Raises UnsupportedOperation, QueueDoesNotExist,
-    StoreUnavailable, OutcomeUnknown."""
+    """Applies a worker's changes of leases durably, and returns the result of each. Completing a message that is gone
+    succeeds. A failed call may be partly done, and can be repeated; if only some shards fail, their changes do. Raises
+    UnsupportedOperation, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     require_pool(queue)
     if queue.layout is None:
         return await _change(engine, queue, changes)
@@ -116,7 +121,8 @@ async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> l
 
 
 async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
-    """If the configured dead-letter queue is missing, the changes fail, and the messages stay leased."""
+    """Moves leased messages to the dead-letter queue, or deletes them if the pool has no redrive policy. If the
+    configured dead-letter queue is missing, the changes fail, and the messages stay leased."""
     registry_sync = engine.coherence.registry_sync
     newest = queue if engine.registry.dead_letter_queue(queue) else await registry_sync.reread(queue)
     if (redrive := newest.settings.redrive) is None:

@@ -28,30 +28,31 @@ TAGS = (POOL_TAG, *(one.name for one in POOL_TAGS))
 
 
 def parse_tags(tags: Mapping[str, str]) -> Pool | None:
-    """The pool that the tags describe, without version and tenants; None if they make none."""
+    """Returns the pool that the tags describe, without version and tenants; None if they make none."""
     switch = POOL.parse(tags)
     numbers = {one.field: one.parse(tags) for one in POOL_TAGS if one.name in tags}
     return msgspec.structs.replace(Pool(), **numbers) if switch == "true" else None
 
 
 def require_pool(queue: Queue) -> Pool:
-    """Raises UnsupportedOperation if the queue is none."""
+    """Returns the queue's settings as a pool. Raises UnsupportedOperation if it is not a pool."""
     if queue.pool is None:
         raise UnsupportedOperation(f"{queue.name} is not a pool. The tag {POOL_TAG}=true makes a standard queue one.")
     return queue.pool
 
 
 def is_retry(message: Message, source: Queue, target: Queue) -> bool:
-    """Whether a message that an operator sends on is to be processed again, and not just put aside."""
+    """Returns whether a message that an operator sends on is to be processed again, and not just put aside."""
     return target.arn == message.source_arn or (target.pool is not None and target.key != source.key)
 
 
 def may_be_job(source: Queue, target: Queue, origin: Queue | None) -> bool:
-    """Whether a message that is sent on belongs to a pool. `origin` is the queue whose dead letter it is."""
+    """Returns whether a message that is sent on belongs to a pool. `origin` is the queue whose dead letter it is."""
     return any(one is not None and one.pool is not None for one in (source, target, origin))
 
 
 def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:
+    """Checks the attributes that give a message its priority, key, time of delivery and deadline for the send."""
     _read_priority(attributes)
     read_key(attributes)
     allowed = "Must be the String deleted or received."
@@ -68,8 +69,8 @@ def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: in
 
 
 def read_sequence(attributes: Sequence[Attribute]) -> int:
-    """The `sequence` of a message in a pool. Never raises: one that comes from another queue was not checked, and what
-    is invalid in it means nothing."""
+    """Packs a message's priority and key into its `sequence` in a pool. Never raises: one that comes from another queue
+    was not checked, and what is invalid in it means nothing."""
     priority, key = PRIORITY_DEFAULT, None
     with suppress(InvalidParameterValue):
         priority = _read_priority(attributes)
@@ -79,6 +80,7 @@ def read_sequence(attributes: Sequence[Attribute]) -> int:
 
 
 def read_key(attributes: Sequence[Attribute]) -> str | None:
+    """Returns the key by which a pool deduplicates the message, or None if it has none."""
     allowed = f"Must be a String of 1 to {KEY_LENGTH_MAX} characters."
     key = _read(attributes, KEY, "String", allowed)
     if key is not None and not 1 <= len(key) <= KEY_LENGTH_MAX:
@@ -87,12 +89,12 @@ def read_key(attributes: Sequence[Attribute]) -> str | None:
 
 
 def follows_received(attributes: Sequence[Attribute]) -> bool:
-    """Whether the message takes its key from one that has been received, instead of being its duplicate."""
+    """Returns whether the message takes its key from one that has been received, instead of being its duplicate."""
     return any(one.name == KEY_UNTIL and one.value == b"received" for one in attributes)
 
 
 def read_deliver_at(attributes: Sequence[Attribute]) -> int:
-    """0 = it has none."""
+    """Returns the time in ms before which the message is not delivered, or 0 if it names none."""
     return _read_number(attributes, DELIVER_AT, 0, _TIME_MAX, _TIME_RULE)
 
 

@@ -18,8 +18,9 @@ from cqs.service.pools import rules as pool_rules
 async def append(
     engine: Engine, queue: Queue, messages: Sequence[Message], *, is_import: bool = False
 ) -> list[Message | ServiceUnavailable]:
-    """Returns for each message the stored one, which is another if that has its key, or the error that tells its sender
-    to try again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache.
+    """Stores messages in a pool, except those whose key is taken. Returns for each message the stored one, which is
+    another if that has its key, or the error that tells its sender to try again. Raises as `WritePath.append`, and
+    ServiceUnavailable for a key without a ready cache.
 
     Imported messages have been accepted before, and may share a key: only an equal message stands for one of them."""
     messages = [
@@ -42,13 +43,14 @@ async def append(
 
 
 async def append_copy(engine: Engine, queue: Queue, message: Message, replaced: int) -> None:
-    """See `Pools.append_copy`."""
+    """Stores a resent message, even if its key is taken. See `Pools.append_copy`."""
     keyed = replace(message, sequence=pool_rules.read_sequence(message.attributes))
     await engine.coherence.pools.append_copy(queue, keyed, replaced)
 
 
 def _is_equal(stored: Message, imported: Message) -> bool:
-    """A successor may differ from the message that it follows only in not having been received."""
+    """Returns whether the stored message can stand for the imported one. A successor may differ from the message that
+    it follows only in not having been received."""
     if pool_rules.follows_received(imported.attributes) and stored.earlier_receives != imported.earlier_receives:
         return False
     ours, theirs = (set(remove_job_id(one.attributes)) for one in (stored, imported))

@@ -13,8 +13,8 @@ from cqs.service.pools import rules as pool_rules
 
 
 def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """`after` with the pool that its tags now describe, under a new version if that changed. `before` is None for a new
-    queue. Raises InvalidParameterValue."""
+    """Returns `after` with the pool that its tags now describe, under a new version if that changed. `before` is None
+    for a new queue. Raises InvalidParameterValue."""
     old_tags, old = ({}, None) if before is None else (before.tags, before.pool)
     pool = after.pool
     if not engine.tuning.is_strict and any(old_tags.get(tag) != after.tags.get(tag) for tag in pool_rules.TAGS):

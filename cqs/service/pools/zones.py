@@ -37,7 +37,7 @@ def _check_name(parameter: str, name: str) -> None:
 
 
 def select_shards(queue: Queue, selection: Selection) -> list[Queue]:
-    """The shards that may hold the selected zones: one, if the selection stays within a tenant."""
+    """Returns the shards that may hold the selected zones: one, if the selection stays within a tenant."""
     for name in (selection.tenant, selection.zone, selection.prefix if "/" in selection.prefix else None):
         if name is not None:
             return [queue.with_shard(find_shard(queue, "", name))]
@@ -60,7 +60,7 @@ def _check_selection(queue: Queue, selection: Selection) -> None:
 async def _list_backlogs(
     engine: Engine, queue: Queue, selection: Selection, after: str | None, limit: int, *, is_zone: bool
 ) -> list[Backlog]:
-    """As `QueueCache.list_backlogs`, with up to `limit` of each shard."""
+    """Merges by name what `QueueCache.list_backlogs` finds in the selected shards, up to `limit` from each."""
     found: list[Backlog] = []
     for shard in select_shards(queue, selection):
         await _open(engine, shard, selection)
@@ -71,8 +71,8 @@ async def _list_backlogs(
 async def list_tenants(
     engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int, *, is_counted: bool = True
 ) -> tuple[list[Backlog], bool]:
-    """Tenants that have messages or limits of their own, by name from above `after`; and whether there are more.
-    Unless `is_counted`, only the latter are listed, which needs no cache."""
+    """Returns the tenants that have messages or limits of their own, by name from above `after`; and whether there are
+    more. Unless `is_counted`, only the latter are listed, which needs no cache."""
     _check_selection(queue, selection := Selection(prefix=prefix))
     held = await _list_backlogs(engine, queue, selection, after, limit + 1, is_zone=False) if is_counted else []
     if "/" in prefix:
@@ -86,7 +86,7 @@ async def list_tenants(
 async def list_zones(
     engine: Engine, queue: Queue, selection: Selection, after: str | None, limit: int
 ) -> tuple[list[Backlog], bool]:
-    """Zones that have messages, by tenant and name from above `after`; and whether there are more."""
+    """Returns the zones that have messages, by tenant and name from above `after`; and whether there are more."""
     found = await _list_backlogs(engine, queue, selection, after, limit + 1, is_zone=True)
     return found[:limit], len(found) > limit
 
@@ -94,9 +94,9 @@ async def list_zones(
 async def read_page(
     engine: Engine, queue: Queue, selection: Selection, state: State, after: int | None, limit: int
 ) -> Page:
-    """The selected messages in that state on the shard that `queue` stands for, zone by zone. A cursor is a position
-    of the cache, behind a leading 1. A listing that begins in the store goes on there, by address, and includes the
-    other zones."""
+    """Returns the selected messages in that state on the shard that `queue` stands for, zone by zone. A cursor is a
+    position of the cache, behind a leading 1. A listing that begins in the store goes on there, by address, and
+    includes the other zones."""
     _check_selection(queue, selection)
     if await engine.coherence.pools.is_partial(queue) if after is None else after < ids.END:
         return await shard_pages.read_stored(engine, queue, state, after, shard_pages.STORED_MAX)

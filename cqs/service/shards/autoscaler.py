@@ -34,7 +34,7 @@ _log = structlog.get_logger("cqs.shards")
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever; returns at once on a strict server."""
+    """Reports this node's load and runs the autoscaler once a period, for ever. Returns at once on a strict server."""
     scaler, period_s = Autoscaler(engine), engine.tuning.scaling.out_ms / 12_000
     while not engine.tuning.is_strict:
         await engine.clock.sleep(min(max(period_s, PERIOD_S_MIN), PERIOD_S_MAX))
@@ -51,6 +51,8 @@ def report_load(engine: Engine) -> None:
 
 @dataclass(eq=False)
 class Autoscaler:
+    """Keeps the recent load of each sharded queue, and changes its layout when the scaling policy says so."""
+
     engine: Engine
     _histories: dict[tuple[int, int], deque[Sample]] = field(default_factory=dict)
     """By the queue's uid and its layout's `changed_ms`."""

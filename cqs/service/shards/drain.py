@@ -27,7 +27,7 @@ _log = structlog.get_logger("cqs.shards")
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever; works on the node that maintains the caches of its data centre."""
+    """Retires drained shards every STEP_S, for ever, while this node maintains the caches of its data centre."""
     while True:
         await engine.clock.sleep(STEP_S)
         if engine.cluster.maintenance.is_held:
@@ -69,7 +69,8 @@ def _has_messages(summary: ShardSummary | None) -> bool:
 
 
 async def _is_at_home(engine: Engine, shard: Queue) -> bool:
-    """The cache of another data centre may have leftovers, which no receive removes."""
+    """Returns whether this data centre serves the shard. The cache of another data centre may have leftovers, which no
+    receive removes."""
     homes = engine.cluster.homes
     return homes is None or await homes.is_here(shard_of(shard))
 

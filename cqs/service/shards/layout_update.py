@@ -26,7 +26,7 @@ FILLS_AT_ONCE = 4
 
 
 def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """`after` with the layout that its tags now ask for. `before` is None for a new queue. Raises
+    """Returns `after` with the layout that its tags now ask for. `before` is None for a new queue. Raises
     InvalidParameterValue."""
     if not engine.tuning.is_strict:
         shard_rules.check_limits(before.tags if before else {}, after.tags)

@@ -25,6 +25,8 @@ WALKED_MAX = 5_000
 
 
 class Listing(NamedTuple):
+    """Holds a page of entries that may come from several shards."""
+
     page: Page
     shards: list[int]
     """The shard of each entry."""
@@ -35,7 +37,7 @@ class Listing(NamedTuple):
 
 
 async def peek(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
-    """As `QueueCache.peek`."""
+    """Returns a page as `QueueCache.peek` does, merged by address from all readable shards."""
     first, *others = queue.list_readable()
     listing = Listing.of_shard(first, await _peek_shard(engine, first, state, after, limit))
     for shard in others:
@@ -45,7 +47,8 @@ async def peek(engine: Engine, queue: Queue, state: State, after: int | None, li
 
 
 def _merge(one: Listing, other: Listing, limit: int) -> Listing:
-    """Ends where the first of both pages ends: above that, its shard may have addresses that it has not shown."""
+    """Merges two pages by address. The result ends where the first of both pages ends: above that, its shard may have
+    addresses that it has not shown."""
     pairs = zip(one.page.entries + other.page.entries, one.shards + other.shards, strict=True)
     end = min((page.after for page in (one.page, other.page) if page.after is not None), default=None)
     found = sorted((pair for pair in pairs if end is None or pair[0].address <= end), key=lambda pair: pair[0].address)
@@ -55,7 +58,7 @@ def _merge(one: Listing, other: Listing, limit: int) -> Listing:
 
 
 async def browse(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
-    """As `QueueCache.browse`."""
+    """Returns a page as `QueueCache.browse` does, going from one shard to the next."""
     if queue.layout is None:
         return Listing.of_shard(queue, await _browse_shard(engine, queue, state, after, limit))
     within, start = divmod(after or 0, SHARDS_MAX)
@@ -88,7 +91,8 @@ async def _peek_shard(engine: Engine, shard: Queue, state: State, after: int | N
 
 
 async def _browse_shard(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
-    """Begins again if the shard has become partial or whole since the last page."""
+    """Reads a page of one shard: from the cache if that has all of it, or else from the store. Begins again if the
+    shard has become partial or whole since the last page."""
     if await _look_if_whole(engine, shard):
         return await engine.cache.browse(shard_of(shard), state, after, limit)
     return await read_stored(engine, shard, state, after if after is not None and after < ids.END else None, limit)
@@ -100,7 +104,8 @@ async def _look_if_whole(engine: Engine, shard: Queue) -> ShardSummary | None:
 
 
 async def read_stored(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
-    """As `QueueCache.peek`, from the store. Where the cache has a message, it knows its state better."""
+    """Reads a page from the store, as `QueueCache.peek` does from the cache. Where the cache has a message, it knows
+    its state better."""
     found: list[Entry] = []
     scanned, oldest_ms = 0, engine.clock.now_ms() - shard.settings.retention_ms
     async for page in engine.coherence.entries.scan(shard, 0 if after is None else after + 1):

@@ -16,7 +16,7 @@ SHARDS_TAG = SHARDS.name
 
 
 class ShardRange(NamedTuple):
-    """How many shards may take sends; a fixed count if both are equal."""
+    """Bounds how many shards may take sends. Equal bounds fix the count."""
 
     low: int = 1
     high: int = 1
@@ -30,14 +30,16 @@ def parse_shard_range(tags: Mapping[str, str]) -> ShardRange:
 
 
 def check_limits(before: Mapping[str, str], after: Mapping[str, str]) -> None:
-    """Checks only tags that have changed: an old queue may have had these names as plain tags."""
+    """Checks the autoscaler's tags, but only those that have changed: an old queue may have had these names as plain
+    tags."""
     for tag, value in after.items():
         if tag in AUTOSCALER_TAGS and value != before.get(tag):
             AUTOSCALER_TAGS[tag].parse(after)
 
 
 def read_sla(queue: Queue) -> Sla:
-    """Never raises: an invalid limit counts as not set, and an invalid range as the present count."""
+    """Returns the autoscaler's limits from the queue's tags. Never raises: an invalid limit counts as not set, and an
+    invalid range as the present count."""
     tags = queue.tags
     present = queue.layout.writable if queue.layout and SHARDS_TAG in tags else 1
     low, high = SHARDS.find(tags) or (present, present)
@@ -46,7 +48,8 @@ def read_sla(queue: Queue) -> Sla:
 
 
 def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None:
-    """For a queue whose tag has changed, or that has just become a pool. `before` is None for a new queue."""
+    """Refuses a number of shards that would move a FIFO group or a pool's tenant to another shard. Call it for a queue
+    whose tag has changed, or that has just become a pool. `before` is None for a new queue."""
     if not is_routed_by_group(after):
         return
     value = after.tags.get(SHARDS_TAG, "1")
@@ -61,7 +64,8 @@ def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None
 
 
 def check_settings(queue: Queue) -> None:
-    """Each shard of a FIFO queue deduplicates only its own groups."""
+    """Refuses a sharded FIFO queue that is not in high throughput mode, since each shard of a FIFO queue deduplicates
+    only its own groups."""
     settings = queue.settings
     is_by_group = settings.dedup_scope is DedupScope.GROUP and settings.throughput_limit is ThroughputLimit.GROUP
     if settings.is_fifo and queue.layout is not None and not is_by_group:

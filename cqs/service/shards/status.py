@@ -26,7 +26,7 @@ REMOTE_WAIT_S = 1.0
 
 
 class Reports(NamedTuple):
-    """The last report of each live node. `is_complete`: none is missing."""
+    """Holds the last load report of each live node. `is_complete` says that none is missing."""
 
     found: Sequence[Report]
     is_complete: bool
@@ -37,22 +37,26 @@ class Reports(NamedTuple):
         return Sample(at_ms, add_loads(loads), self.is_complete and not is_cut)
 
     def is_outdated(self, queue: Queue) -> bool:
-        """Whether some of its load was counted under another layout."""
+        """Returns whether some of its load was counted under another layout."""
         changed_ms = queue.layout.changed_ms if queue.layout else 0
         return any(report.loads[queue.uid][0] != changed_ms for report in self.found if queue.uid in report.loads)
 
 
 class ShardStatus(NamedTuple):
+    """Describes one shard: whether it is in use, where it is cached, its traffic and its backlog."""
+
     number: int
     state: Literal["writable", "draining", "retired"]
     server: str
-    """Its Redis server in this data centre; "" = the cache is in this process."""
+    """Its Redis server in this data centre, or "" if the cache is in this process."""
     traffic: Traffic
     counts: Counts | None
-    """None = the cache can't tell now."""
+    """Its messages by state, or None if the cache can't tell now."""
 
 
 class ProducerStatus(NamedTuple):
+    """Describes how much one producer sends, and to which shard."""
+
     name: str
     shard: int | None
     """SPREAD, or None where the messages' groups choose the shard."""
@@ -60,6 +64,8 @@ class ProducerStatus(NamedTuple):
 
 
 class Status(NamedTuple):
+    """Describes how a queue is sharded: its layout, its limits, and the load of each shard and producer."""
+
     layout: Layout
     sla: Sla
     scale: Scale
@@ -69,7 +75,7 @@ class Status(NamedTuple):
 
 
 async def read_reports(engine: Engine) -> Reports:
-    """Of all data centres. Never raises."""
+    """Collects the load reports of the nodes of all data centres. Never raises."""
     membership = engine.cluster.membership
     is_complete = not membership.store_problem
     try:
@@ -89,7 +95,7 @@ async def read_reports(engine: Engine) -> Reports:
 
 
 async def assess_all(engine: Engine, queues: Sequence[Queue]) -> dict[int, Scale]:
-    """By uid, of those that have a layout. Never raises."""
+    """Returns how many shards each queue with a layout has and needs, by uid. Never raises."""
     sharded = [queue for queue in queues if queue.layout is not None]
     reports = await read_reports(engine) if sharded else Reports((), True)
     return {queue.uid: _assess(engine, queue, reports) for queue in sharded}
@@ -108,8 +114,8 @@ def _assess(engine: Engine, queue: Queue, reports: Reports) -> Scale:
 
 
 async def describe(engine: Engine, queue: Queue) -> Status:
-    """The load is that of the last few seconds. A queue without a layout has one shard, whose load is not counted.
-    Never raises."""
+    """Returns the state, load and backlog of a queue's shards. The load is that of the last few seconds. A queue
+    without a layout has one shard, whose load is not counted. Never raises."""
     layout, reports = queue.layout or Layout(), await read_reports(engine)
     sample, views = reports.sample(queue), queue.list_shards()
     shards = [

@@ -22,7 +22,7 @@ from cqs.topic import Notification, Subscription, Topic
 
 @dataclass(eq=False, kw_only=True)
 class Envelope:
-    """One published message. `base_url` is the server's."""
+    """Builds each subscriber's copy of one published message. `base_url` is the server's URL."""
 
     topic: Topic
     notification: Notification
@@ -34,11 +34,11 @@ class Envelope:
     """The members that a standard topic adds; set them before `build_input`."""
 
     def choose_version(self, subscription: Subscription) -> Envelope:
-        """The one with the text for its protocol."""
+        """Returns the envelope that has the publisher's text for the subscription's protocol."""
         return self._versions.get(subscription.protocol, self)
 
     def build_input(self, subscription: Subscription, dedup_id: str | None) -> MessageInput:
-        """The message for this subscription's queue."""
+        """Returns the message for this subscription's queue."""
         given = self.notification
         if subscription.is_raw:
             body, attributes, md5 = given.message, given.attributes, self._raw_md5
@@ -50,7 +50,7 @@ class Envelope:
         return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5)
 
     def measure_copy(self, subscription: Subscription) -> int:
-        """About how many bytes `build_input` returns."""
+        """Returns about how many bytes `build_input` returns."""
         return self._raw_size if subscription.is_raw else self._wrapped_size
 
     @cached_property
@@ -75,7 +75,7 @@ class Envelope:
 
     @cached_property
     def members(self) -> dict[str, str]:
-        """Those that come before the signature."""
+        """The members of the JSON envelope that come before the signature."""
         members = {
             "Type": "Notification",
             "MessageId": self.message_id,
@@ -97,7 +97,7 @@ class Envelope:
 
 
 def write_members(members: Mapping[str, object]) -> str:
-    """The start of an object, laid out as by SNS. Characters that a queue would refuse are escaped."""
+    """Returns the start of an object, laid out as by SNS. Characters that a queue would refuse are escaped."""
     start = "{\n" + "".join(f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items())
     return start if start.isascii() else limits.BAD_CHARACTER.sub(lambda found: f"\\u{ord(found[0]):04x}", start)
 
@@ -107,7 +107,8 @@ def format_time(at_ms: int) -> str:
 
 
 def measure(notification: Notification) -> int:
-    """The bytes of the message and its attributes in an envelope, where escapes make them up to six times as many."""
+    """Returns the bytes of the message and its attributes in an envelope, where escapes make them up to six times as
+    many."""
     return len(msgspec.json.encode((notification.message, _describe_attributes(notification))))
 
 

@@ -51,7 +51,7 @@ _log = structlog.get_logger("cqs.topics")
 
 @dataclass(eq=False, kw_only=True)
 class FanOut:
-    """Of one call. `producer` chooses the shard in each queue."""
+    """Delivers the messages of one publish call to their subscribers. `producer` chooses the shard in each queue."""
 
     engine: Engine
     compiled: CompiledTopic
@@ -61,8 +61,8 @@ class FanOut:
     """Raw copies are all alike, so they are built and checked once for all queues with the same settings."""
 
     async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
-        """Returns the copies of each message. Raises ServiceUnavailable, StoreUnavailable or OutcomeUnknown, after all
-        sends that were begun have ended."""
+        """Sends each message to its matching subscriptions, and returns its copies. Raises ServiceUnavailable,
+        StoreUnavailable or OutcomeUnknown, after all sends that were begun have ended."""
         by_subscription: dict[str, _Part] = {}
         for envelope, subscriptions in zip(envelopes, matches, strict=True):
             for subscription in subscriptions:
@@ -77,7 +77,7 @@ class FanOut:
         return list(copies.values())
 
     async def _deliver_portion(self, portion: Sequence[_Part], size: int) -> dict[str, list[Copy]]:
-        """Returns the copies by the id of their subscription."""
+        """Sends the copies of one portion concurrently, and returns the copies by the id of their subscription."""
         joint, apart = self._separate(portion)
         if not apart:
             return await self._deliver_jointly(joint, size)
@@ -113,7 +113,7 @@ class FanOut:
         return joint, apart
 
     def _build_checked(self, queue: Queue, subscription: Subscription, envelopes: list[Envelope]) -> list[MessageInput]:
-        """The messages for a plain standard queue; none if it refuses one."""
+        """Returns the messages for a plain standard queue; none if it refuses one."""
         key = (queue.settings, *envelopes) if subscription.is_raw else None
         if key and (inputs := self._raw_inputs.get(key)):
             return inputs
@@ -162,7 +162,8 @@ class FanOut:
         return [Copy(webhook, CopyOutcome.QUEUED, queue, one.message_id) for one in sent]
 
     async def dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
-        """The copy is DROPPED if no dead-letter queue takes it. Raises as `run`."""
+        """Sends a refused copy to the subscription's dead-letter queue. The copy is DROPPED if no dead-letter queue
+        takes it. Raises as `run`."""
         if subscription.id not in self.compiled.logged:
             self.compiled.logged.add(subscription.id)
             _log.warning("notification_refused", topic=envelope.topic.name, queue=subscription.endpoint, reason=reason)
@@ -172,8 +173,9 @@ class FanOut:
         return Copy(subscription, CopyOutcome.DEAD_LETTERED, result.queue, result.message_id, reason)
 
     async def _send(self, arn: str, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy | SqsError]:
-        """Returns where each message is, or why it was refused. Only the store can tell that a queue is gone, or
-        refuses: it may have been created or changed through another node a moment ago."""
+        """Sends copies to the queue with this ARN, and returns where each message is, or why it was refused. Only the
+        store can tell that a queue is gone, or refuses: it may have been created or changed through another node a
+        moment ago."""
         key, engine = name_of_arn(arn), self.engine
         queue = None if key is None else engine.registry.get(key)
         results = await self._send_to(queue, arn, subscription, envelopes)
@@ -216,7 +218,8 @@ class FanOut:
 
 
 def fit_groups(topic: Topic, queue: Queue, inputs: list[MessageInput]) -> list[MessageInput]:
-    """A FIFO topic's groups order messages. A plain standard queue would take them for tenants, so it gets none."""
+    """Returns the messages without their groups where the queue would misread them. A FIFO topic's groups order
+    messages. A plain standard queue would take them for tenants, so it gets none."""
     if topic.is_fifo and not queue.settings.is_fifo and queue.pool is None:
         return [replace(one, group=None) for one in inputs]
     return inputs
@@ -242,8 +245,8 @@ def _split(parts: Iterable[_Part]) -> Iterator[tuple[list[_Part], int]]:
 
 
 def _choose_dedup_id(queue: Queue, arn: str, subscription: Subscription, envelope: Envelope) -> str | None:
-    """The topic's, so that a FIFO queue ignores a repeated publish. A dead-letter queue may get the same message from
-    several subscriptions."""
+    """Returns the deduplication id of a copy. It is the publish's, so that a FIFO queue ignores a repeated publish. For
+    a dead-letter queue it also depends on the subscription, since several may send it the same message."""
     dedup_id = envelope.notification.dedup_id
     if not queue.settings.is_fifo:
         return None

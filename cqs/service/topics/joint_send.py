@@ -23,12 +23,13 @@ Part = tuple[Queue, Sequence[MessageInput]]
 
 
 def is_available(engine: Engine) -> bool:
+    """Returns whether this node can store the copies of concurrent publishes in one commit."""
     return engine.tuning.is_local and engine.tuning.is_coalescing_on
 
 
 async def send_jointly(engine: Engine, parts: Sequence[Part], sender_id: str, size: int) -> list[list[str]]:
-    """Returns the ids of each part's messages, which have about `size` bytes in all. Requires and raises what
-    `send.send_all` does."""
+    """Stores the copies of one publish together with those of concurrent ones. Returns the ids of each part's messages,
+    which have about `size` bytes in all. Requires and raises what `send.send_all` does."""
     ids, place = await engine.coalescer.call(("publish", sender_id), [parts], partial(_store, engine, sender_id), size)
     return ids[place]
 

@@ -40,7 +40,8 @@ _log = structlog.get_logger("cqs.topics")
 
 
 def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
-    """The same for a later subscription of that queue or URL. The topic's name is in it for those who read metrics."""
+    """Returns the name of the queue for a subscription's kept copies. It is the same for a later subscription of that
+    queue or URL. The topic's name is in it for those who read metrics."""
     endpoint = subscription.endpoint
     subscriber = endpoint.split(":")[-2:] if subscription.is_queue else [subscription.owner, endpoint]
     pair = ":".join([topic.account, topic.name, *subscriber])
@@ -48,7 +49,8 @@ def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
 
 
 async def find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
-    """Raises as `queues.create`."""
+    """Returns the queue for a subscription's kept copies, which is created at its first use. Raises as
+    `queues.create`."""
     key, tags = name_queue(topic, subscription), {"account": topic.account, "topic": topic.name}
     async with engine.topics.locks[key]:
         return engine.registry.get(key) or await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
@@ -86,7 +88,8 @@ async def keep(
 
 
 async def estimate(engine: Engine, queue: Queue) -> KeptCount:
-    """How many copies a subscription's queue has. Without a cache the last count goes on. Raises StoreUnavailable."""
+    """Estimates how many copies a subscription's queue has. Without a cache the last count goes on. Raises
+    StoreUnavailable."""
     async with engine.topics.locks[queue.key]:
         held = engine.topics.kept_counts.setdefault(queue.storage_id, KeptCount())
         if engine.clock.monotonic_s() - held.counted_s >= RECOUNT_S:
@@ -97,7 +100,8 @@ async def estimate(engine: Engine, queue: Queue) -> KeptCount:
 
 
 def split_reason(message: Message) -> tuple[Message, str]:
-    """The copy as its queue would have got it, and why that refused it; "" for a message that is no kept copy."""
+    """Returns the copy as its queue would have got it, and why that refused it; "" for a message that is no kept
+    copy."""
     reason = next((one.value.decode() for one in message.attributes if one.name == REASON), "")
     return replace(message, attributes=tuple(one for one in message.attributes if one.name != REASON)), reason
 

@@ -20,8 +20,9 @@ _NOT_IN_NAME = re.compile(r"[^\w.-]")
 
 
 def check_all(topic: Topic, notifications: Sequence[Notification]) -> list[Notification]:
-    """Returns them as they are delivered: with the text for each protocol, and on a FIFO topic with a deduplication id.
-    Raises InvalidParameter; InvalidParameterValue for an attribute; BatchRequestTooLong."""
+    """Checks messages against their topic, and returns them as they are delivered: with the text for each protocol, and
+    on a FIFO topic with a deduplication id. Raises InvalidParameter; InvalidParameterValue for an attribute;
+    BatchRequestTooLong."""
     size = sum(map(measure, notifications))
     if size > topic.message_size_max:
         if len(notifications) > 1:
@@ -31,7 +32,7 @@ def check_all(topic: Topic, notifications: Sequence[Notification]) -> list[Notif
 
 
 def measure(notification: Notification) -> int:
-    """The bytes that count towards a topic's limit."""
+    """Returns the bytes that count towards a topic's limit."""
     return message_rules.size_of(message_rules.MessageInput(notification.message, notification.attributes))
 
 
@@ -83,7 +84,7 @@ def _choose_texts(given: Notification) -> Notification:
 
 
 def _check_attribute(attribute: Attribute) -> None:
-    """The rules are those of SQS; most texts differ."""
+    """Checks an attribute of a published message. The rules are those of SQS; most texts differ."""
     name, kind = attribute.name, attribute.data_type
     _check_name(name)
     if not limits.ATTRIBUTE_TYPE.fullmatch(kind):

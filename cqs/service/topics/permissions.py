@@ -26,7 +26,7 @@ _IN_DEFAULT_POLICY = (
 
 
 def read_policy(topic: Topic) -> str:
-    """The one that was set, or SNS's default, which lets in no other account."""
+    """Returns the topic's policy: the one that was set, or SNS's default, which lets in no other account."""
     statement = {
         "Sid": "__default_statement_ID",
         "Effect": "Allow",

@@ -14,7 +14,8 @@ from cqs.topic import Subscription, Topic
 def find_problem(
     mode: Mode, topic: Topic, subscription: Subscription, get_queue: Callable[[QueueName], Queue | None], now_ms: int
 ) -> str:
-    """Words that follow its endpoint; "" if it gets them, or is an e-mail address, which is not meant to."""
+    """Returns why a subscription gets no copies, in words that follow its endpoint in a sentence. Returns "" if it gets
+    them, or is an e-mail address, which is not meant to."""
     if subscription.is_queue:
         name = name_of_arn(subscription.endpoint)
         return access.find_problem(mode, topic, get_queue(name) if name else None, now_ms)

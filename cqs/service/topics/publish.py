@@ -32,8 +32,8 @@ from cqs.topic import Notification, Published, Subscription
 
 
 class Origin(NamedTuple):
-    """Where a publish comes from. `mode` decides into which queues it may go; `base_url` is the server's, as the
-    publisher reaches it; `producer` chooses the shard in each queue."""
+    """Describes where a publish comes from. `mode` decides into which queues it may go; `base_url` is the server's, as
+    the publisher reaches it; `producer` chooses the shard in each queue."""
 
     mode: Mode
     base_url: str
@@ -43,9 +43,9 @@ class Origin(NamedTuple):
 async def publish(
     engine: Engine, compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin
 ) -> list[Published]:
-    """Results in order. Raises what `notification_rules.check_all` raises, and InvalidParameter for too many bytes of
-    copies: then nothing was delivered. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may
-    have a copy."""
+    """Checks messages, stores a copy for each matching subscription, and returns the results in order. Raises what
+    `notification_rules.check_all` raises, and InvalidParameter for too many bytes of copies: then nothing was
+    delivered. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a copy."""
     notifications = notification_rules.check_all(compiled.topic, notifications)
     matches = await compiled.match_all(notifications)
     size = sum(map(_measure_copies, notifications, matches))
@@ -78,8 +78,9 @@ async def _publish_in_order(
     matches: Sequence[Sequence[Subscription]],
     origin: Origin,
 ) -> list[Published]:
-    """A node publishes to a group one call at a time, so that all queues get its messages in the order of their
-    sequence numbers. Calls that overlap on different nodes have no order: queues may differ in which comes first."""
+    """Publishes to a FIFO topic, leaving out duplicates. A node publishes to a group one call at a time, so that all
+    queues get its messages in the order of their sequence numbers. Calls that overlap on different nodes have no order:
+    queues may differ in which comes first."""
     topic, store = compiled.topic, engine.store
     window, is_by_group = topic.as_queue(), topic.attributes.get("FifoThroughputScope") == "MessageGroup"
     async with AsyncExitStack() as locks:

@@ -47,7 +47,8 @@ _ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "(
 
 
 class KeptPage(NamedTuple):
-    """`copies`: with their reasons. `after` continues it; None = there are no more."""
+    """Holds a page of kept copies, each with the reason for its refusal. `after` is the cursor of the next page, or
+    None on the last."""
 
     total: int
     copies: list[tuple[Message, str]]
@@ -55,8 +56,8 @@ class KeptPage(NamedTuple):
 
 
 class Redriven(NamedTuple):
-    """`refusals`: the reason for each copy that stays. `after` as in `KeptPage`. `skipped`: the messages of a
-    dead-letter queue that are not the subscription's."""
+    """Reports one page of a redrive. `refusals` has the reason for each copy that stays, and `after` is as in
+    `KeptPage`. `skipped` counts the messages of a dead-letter queue that are not the subscription's."""
 
     sent: int
     refusals: list[str]
@@ -66,9 +67,9 @@ class Redriven(NamedTuple):
 
 @dataclass(frozen=True)
 class Recovery:
-    """One caller's work on one subscription. `authorize` raises unless the caller has a permission on a queue: kept
-    copies are guarded like the messages of the queue that they were meant for, and a webhook's are for its account.
-    Methods raise AccessDenied, and what store and cache raise."""
+    """Lets one caller see, resend or purge the undelivered copies of one subscription. `authorize` raises unless the
+    caller has a permission on a queue: kept copies are guarded like the messages of the queue that they were meant for,
+    and a webhook's are for its account. Methods raise AccessDenied, and what store and cache raise."""
 
     engine: Engine
     mode: Mode
@@ -78,11 +79,11 @@ class Recovery:
     subscription: Subscription
 
     async def find_problem(self) -> str:
-        """Why the subscriber takes no copy now; "" = it does."""
+        """Returns why the subscriber takes no copy now, or "" if it does."""
         return self._find_problem(await self._find_target("PeekKeptCopies", "GetQueueAttributes"))
 
     async def peek(self, after: int | None, count_max: int) -> KeptPage:
-        """The oldest first; only the total if `count_max` is 0."""
+        """Returns a page of kept copies, the oldest first, or only their total if `count_max` is 0."""
         await self._find_target("PeekKeptCopies", "PeekMessages" if count_max else "GetQueueAttributes")
         source = await self._find_kept()
         total = (await counts.count(self.engine, source)).ready if source else 0
@@ -93,14 +94,14 @@ class Recovery:
         return KeptPage(total, copies, page.after)
 
     async def list_holders(self) -> list[Queue | None]:
-        """For an export: the webhook's backlog and the queue of kept copies, in the order in which a copy passes
-        through them. None for one that does not exist."""
+        """Returns the queues that an export reads: the webhook's backlog and the queue of kept copies, in the order in
+        which a copy passes through them. None for one that does not exist."""
         await self._find_target("PeekKeptCopies", "PeekMessages")
         waiting = backlog.name_queue(self.topic, self.subscription)
         return [await self.engine.coherence.registry_sync.read_current(waiting), await self._find_kept()]
 
     async def open_kept(self) -> Queue:
-        """For an import: the queue of kept copies, which is created if need be."""
+        """Returns the queue of kept copies for an import, and creates it if need be."""
         await self._find_target("RedriveSubscription", "SendMessage")
         return await self._find_kept() or await kept.find_or_create(self.engine, self.topic, self.subscription)
 
@@ -143,7 +144,7 @@ class Recovery:
         return [str(result) for result in results if isinstance(result, SqsError)]
 
     async def _send(self, target: Queue | None, messages: Sequence[Message]) -> Sequence[send.Sent | SqsError]:
-        """`target` None = the webhook."""
+        """Sends the messages to the target, or to the webhook's backlog if that is None."""
         if target is None:
             return (await backlog.add(self.engine, self.topic, self.subscription, list(map(_to_posted, messages))))[1]
         is_fifo = target.settings.is_fifo
@@ -162,9 +163,9 @@ class Recovery:
         return find_problem(self.mode, self.topic, self.subscription, get_queue, self.engine.clock.now_ms())
 
     def _is_own(self, letter: Message) -> bool:
-        """An envelope names its subscription. If that has ended, say for a new URL, the letter goes to the topic's only
-        subscription with this dead-letter queue. Of a raw copy it is only known that a topic of this account sent it.
-        """
+        """Returns whether a dead letter belongs to this subscription. An envelope names its subscription. If that has
+        ended, say for a new URL, the letter goes to the topic's only subscription with this dead-letter queue. Of a raw
+        copy it is only known that a topic of this account sent it."""
         if letter.source_arn or letter.sender_id != self.topic.account:
             return False
         named = _ENVELOPE_END.search(letter.body[-_END_MAX:])
@@ -214,14 +215,15 @@ class Recovery:
 
 
 def is_copy(held: Message) -> bool:
-    """A webhook's backlog may also hold a request to confirm the subscription."""
+    """Returns whether the message is the copy of a publish. A webhook's backlog may also hold a request to confirm the
+    subscription."""
     heading = backlog.split_heading(held)[1]
     return heading is None or heading.form is not Form.CONFIRMATION
 
 
 def to_kept(exported: MessageInput) -> MessageInput:
-    """An exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send, but not
-    what goes into a webhook's headers. Raises InvalidParameterValue, InvalidMessageContents."""
+    """Returns an exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send, but
+    not what goes into a webhook's headers. Raises InvalidParameterValue, InvalidMessageContents."""
     message_rules.check(MessageInput("any", trace_header=exported.trace_header, group=exported.group), Settings())
     own = {one.name: one for one in exported.attributes if one.name in (backlog.HEADING, kept.REASON)}
     heading = own.get(backlog.HEADING)
@@ -233,7 +235,8 @@ def to_kept(exported: MessageInput) -> MessageInput:
 
 
 def _to_posted(copy: Message) -> MessageInput:
-    """A dead letter has no heading. An envelope tells the id of its publish; a raw copy goes on under its own."""
+    """Turns a kept copy or a dead letter into a message for a webhook's backlog. A dead letter has no heading. An
+    envelope tells the id of its publish; a raw copy goes on under its own."""
     message, heading = backlog.split_heading(copy)
     if heading is None:
         named = _ENVELOPE_END.search(message.body[-_END_MAX:]) and _ENVELOPE_START.match(message.body)

@@ -37,7 +37,8 @@ LARGE_PORTIONS_MAX = 16
 
 
 class CompiledTopic:
-    """One version of a topic. Its filters are compiled for the first message."""
+    """Matches messages against the subscriptions' filters, for one version of a topic. Its filters are compiled for the
+    first message."""
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
@@ -45,7 +46,7 @@ class CompiledTopic:
         """The subscriptions whose queue was logged as not taking a message."""
 
     def match(self, notification: Notification) -> list[Subscription]:
-        """The subscriptions that get this checked message, in their order."""
+        """Returns the subscriptions that get this checked message, in their order."""
         numbers, by_attributes, by_body = self._indexes
         if by_attributes:
             numbers = numbers + by_attributes.find(documents.read_attributes(notification.attributes))
@@ -54,7 +55,8 @@ class CompiledTopic:
         return [self.topic.subscriptions[number] for number in sorted(numbers)]
 
     async def match_all(self, notifications: Sequence[Notification]) -> list[list[Subscription]]:
-        """As `match`. Long arrays against many ranges can take seconds, so large messages are matched in a thread."""
+        """Returns the matching subscriptions of each message. Long arrays against many ranges can take seconds, so
+        large messages are matched in a thread."""
         _, by_attributes, by_body = self._indexes
         size = sum(len(one.message) for one in notifications) if by_body else 0
         size += sum(len(each.value) for one in notifications for each in one.attributes) if by_attributes else 0
@@ -81,7 +83,8 @@ class CompiledTopic:
 
 @dataclass(slots=True)
 class KeptCount:
-    """The copies that are kept for a subscription; when they were counted, and a drop was logged (monotonic)."""
+    """Caches how many copies are kept for a subscription, with the monotonic times of the last count and of the last
+    drop that was logged."""
 
     count: int = 0
     counted_s: float = -math.inf
@@ -89,7 +92,8 @@ class KeptCount:
 
 
 class TopicRegistry:
-    """Methods raise what the store raises. Belongs to one event loop."""
+    """Reads and changes topics in the store, and caches those that were used recently. Methods raise what the store
+    raises. Belongs to one event loop."""
 
     def __init__(self, store: TopicCatalog, rng: random.Random, *, is_standalone: bool) -> None:
         self._store = store
@@ -106,7 +110,7 @@ class TopicRegistry:
         """Set when this node has created the queue of one."""
 
     async def find(self, key: TopicName) -> CompiledTopic | None:
-        """The topic with every change that was acknowledged before this call."""
+        """Returns the topic with every change that was acknowledged before this call."""
         cached = self._cached.get(key)
         if cached is not None and await self._is_current(cached.topic):
             return cached

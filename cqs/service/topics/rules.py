@@ -30,7 +30,8 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def parse_arn(arn: str, parameter: str = "TopicArn") -> TopicName:
-    """The region is ignored: a server has one topic of a name in each account."""
+    """Returns the account and name in a topic's ARN. The region is ignored: a server has one topic of a name in each
+    account."""
     found = _SNS_ARN.fullmatch(arn)
     if found is None:
         count = arn.count(":") + 1
@@ -45,7 +46,7 @@ def parse_arn(arn: str, parameter: str = "TopicArn") -> TopicName:
 
 
 def parse_subscription_arn(arn: str) -> tuple[str, str]:
-    """The topic's ARN, and the subscription's id."""
+    """Returns the topic's ARN, and the subscription's id."""
     topic_arn, _, subscription_id = arn.rpartition(":")
     if not _UUID.fullmatch(subscription_id):
         parse_arn(arn if arn.count(":") < 6 else topic_arn, "SubscriptionArn")
@@ -60,7 +61,7 @@ def check_name(name: str, *, is_fifo: bool) -> None:
 
 
 def check_tags(tags: Mapping[str, str]) -> None:
-    """Also raises TagLimitExceeded."""
+    """Checks the number, lengths and characters of a topic's tags. Also raises TagLimitExceeded."""
     if len(tags) > limits.TAGS_MAX:
         raise TagLimitExceeded
     for key, value in tags.items():
@@ -87,7 +88,7 @@ def get_subscriptions_max(topic: Topic) -> int:
 
 
 def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
-    """The topic with these attributes. An empty value removes one."""
+    """Returns the topic with these attributes. An empty value removes one."""
     checks = _FIFO_TOPIC if topic.is_fifo else _TOPIC
     changed = replace(topic, attributes=_merge(topic.attributes, changes, checks))
     if changed.is_fifo != topic.is_fifo:
@@ -101,7 +102,7 @@ def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
 
 
 def change_subscription(topic: Topic, subscription: Subscription, changes: Mapping[str, str]) -> Subscription:
-    """The subscription with these attributes. An empty value removes any but RawMessageDelivery, as `{}` does a
+    """Returns the subscription with these attributes. An empty value removes any but RawMessageDelivery, as `{}` does a
     filter. A filter's scope is removed with it, but may be set before it: Terraform relies on both."""
     if changes.get("FilterPolicy") == "":
         changes = {"FilterPolicyScope": "", **changes}
@@ -129,7 +130,7 @@ def blame_attributes() -> Iterator[None]:
 
 
 def is_same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    """Whether two sets of attributes mean the same, however their JSON is written."""
+    """Returns whether two sets of attributes mean the same, however their JSON is written."""
 
     def read(name: str, text: str) -> object:
         if name == delivery_policy.ATTRIBUTE:
@@ -180,7 +181,7 @@ def _check_off(name: str, value: str) -> str:
 
 
 def _choose(*allowed: str, reason: str) -> _Check:
-    """`reason` has a place for the wrong value."""
+    """Builds a check that takes only the allowed values. `reason` has a place for the wrong value."""
 
     def check(_: str, value: str) -> str:
         if value not in allowed:
@@ -191,7 +192,8 @@ def _choose(*allowed: str, reason: str) -> _Check:
 
 
 def _bound(low: int, high: int, *, reason: str) -> _Check:
-    """`reason` has places for the wrong value and the two bounds."""
+    """Builds a check that takes the integers from `low` to `high`. `reason` has places for the wrong value and the two
+    bounds."""
 
     def check(_: str, value: str) -> str:
         if not re.fullmatch(r"[0-9]{1,9}", value) or not low <= int(value) <= high:

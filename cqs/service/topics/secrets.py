@@ -21,17 +21,18 @@ _log = structlog.get_logger("cqs.topics")
 
 
 class SecretsCheck:
-    """Each node runs one. Belongs to one event loop."""
+    """Encrypts the webhook passwords and signing keys that are stored in the clear, and reports passwords that can't be
+    decrypted. Each node runs one. Belongs to one event loop."""
 
     def __init__(self, engine: Engine, *, is_shared: bool) -> None:
         self._engine, self._grace_s = engine, GRACE_S if is_shared else 0
         self._older_seen_s = engine.clock.monotonic_s()
         engine.signing_keys.may_seal_first = not is_shared
         self.trouble = ""
-        """As a sentence; "" = none."""
+        """Says which webhooks wait for their password, or is "" if none does."""
 
     async def run(self) -> None:
-        """Runs for ever, since an older server may come and go."""
+        """Repeats the check for ever, since an older server may come and go."""
         while True:
             is_done = False
             try:
@@ -41,7 +42,8 @@ class SecretsCheck:
             await self._engine.clock.sleep(LATER_S if is_done else SOON_S)
 
     async def check(self) -> bool:
-        """Returns whether nothing is left to wait for. Raises StoreUnavailable, OutcomeUnknown."""
+        """Seals what may be sealed now, and returns whether nothing is left to wait for. Raises StoreUnavailable,
+        OutcomeUnknown."""
         engine, topics, locked = self._engine, [], []
         if await engine.cluster.find_nodes_without(SEALED_SECRETS):
             self._older_seen_s, engine.signing_keys.may_seal_first = engine.clock.monotonic_s(), False

@@ -47,10 +47,11 @@ _log = structlog.get_logger("cqs.topics")
 
 
 class SigningKey:
-    """`cryptography`'s RSA and X.509 are imported late: most servers never sign, and they take a while to load."""
+    """Signs notifications with one RSA key, and holds its certificate. `cryptography`'s RSA and X.509 are imported
+    late: most servers never sign, and they take a while to load."""
 
     def __init__(self, pem: str) -> None:
-        """`pem`: the private key, then the certificate."""
+        """Loads `pem`, which has the private key and then the certificate."""
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
@@ -63,8 +64,8 @@ class SigningKey:
         self._stand_ins: dict[tuple[str, str], str] = {}
 
     def certify_as(self, base_url: str, other: str = "") -> str:
-        """A certificate with the names that SNS's may have at this URL. It is the same on every node. `other`: the
-        certificate of another key, which is then the one certified."""
+        """Returns a certificate with the names that SNS's may have at this URL. It is the same on every node. `other`:
+        the certificate of another key, which is then the one certified."""
         from cryptography import x509
         from cryptography.hazmat.primitives.asymmetric import rsa
 
@@ -76,7 +77,8 @@ class SigningKey:
         return self._stand_ins[base_url, other]
 
     async def sign(self, texts: Sequence[str], version: str) -> list[str]:
-        """Their signatures in base64, computed off the event loop. `version` is a topic's SignatureVersion."""
+        """Returns the texts' signatures in base64, computed off the event loop. `version` is a topic's
+        SignatureVersion."""
 
         def sign_all() -> list[str]:
             signatures = (self._key.sign(text.encode(), self._padding, self._hashes[version]) for text in texts)
@@ -86,7 +88,8 @@ class SigningKey:
 
 
 class SigningKeys:
-    """Loads the key once. Methods raise StoreUnavailable, OutcomeUnknown. Belongs to one event loop."""
+    """Signs notifications with the key that all nodes share, which it loads or creates once. Methods raise
+    StoreUnavailable, OutcomeUnknown. Belongs to one event loop."""
 
     def __init__(self, store: TopicCatalog, key_ring: KeyRing) -> None:
         self._store, self._key_ring = store, key_ring
@@ -97,7 +100,7 @@ class SigningKeys:
         the key, so `SecretsCheck` says no while one of them may only be restarting."""
 
     async def find(self) -> SigningKey | None:
-        """None if no node has needed it yet, or it can't be decrypted."""
+        """Returns the signing key, or None if no node has needed it yet, or it can't be decrypted."""
         if self._key is None:
             await self._load(await self._store.keep_signing_key(""))
         return self._key
@@ -105,8 +108,8 @@ class SigningKeys:
     async def sign(
         self, topic: Topic, messages: Sequence[Mapping[str, str]], base_url: str, stand_in_url: str = ""
     ) -> list[dict[str, str]]:
-        """For the members of each message, those that sign it. The certificate is at the root of `stand_in_url`, or
-        without one below the server's `base_url`."""
+        """Signs each message, and returns the members that its envelope gains. The certificate is at the root of
+        `stand_in_url`, or without one below the server's `base_url`."""
         key, version = await self.find_or_create(), topic.attributes.get("SignatureVersion", "1")
         texts = ["".join(f"{name}\n{one[name]}\n" for name in _SIGNED if name in one) for one in messages]
         url = f"{stand_in_url or base_url + PATH}/{key.file_name}"
@@ -133,7 +136,8 @@ class SigningKeys:
         raise StoreUnavailable("The key that signs notifications is being changed by other nodes. Try again.")
 
     async def find_certificate(self, file_name: str, stand_in_url: str | None = None) -> str | None:
-        """Of any key that has signed. With `stand_in_url`, as `SigningKey.certify_as`."""
+        """Returns the certificate with this file name, of any key that has signed, or None. With `stand_in_url`, it is
+        one of `SigningKey.certify_as`."""
         key = await self.find()
         if key is not None and key.file_name == file_name:
             return key.certificate if stand_in_url is None else key.certify_as(stand_in_url)
@@ -163,7 +167,7 @@ class SigningKeys:
         return False
 
     async def _seal(self, entry: str) -> str:
-        """Unchanged if it is sealed, or can't be."""
+        """Returns the entry with its private key encrypted, or unchanged if it is sealed already or can't be."""
         private, mark, rest = entry.partition(_CERTIFICATE)
         if private.startswith(_SEALED):
             return entry
@@ -181,7 +185,8 @@ def _name_file(certificate: str) -> str:
 
 
 def _list_names(host: str) -> list[str]:
-    """Java's validators expect one of these, depending on the region of the host `sns.REGION.DOMAIN`."""
+    """Returns the DNS names for a certificate that stands in for SNS's. Java's validators expect one of these,
+    depending on the region of the host `sns.REGION.DOMAIN`."""
     names = [_COMMON_NAME, "sns-us-gov-west-1.amazonaws.com"]
     if host.startswith("sns.") and host.isascii():
         place = host.removeprefix("sns.")
@@ -199,7 +204,7 @@ def _generate() -> str:
 
 
 def _certify(key: RSAPrivateKey, public: RSAPublicKey, names: Sequence[str]) -> str:
-    """Signed by `key`, and determined by its arguments."""
+    """Returns a certificate for `public`, signed by `key`. Equal arguments give the same one."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.serialization import Encoding

@@ -25,7 +25,7 @@ _EMAIL = re.compile(r"[^@:\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
 
 
 async def resolve_endpoint(engine: Engine, endpoint: str) -> str:
-    """The endpoint as policies see it: a queue has its own ARN, whichever region was written."""
+    """Returns the endpoint as policies see it: a queue has its own ARN, whichever region was written."""
     endpoint = endpoint[: urls.URL_MAX]
     name = name_of_arn(endpoint)
     queue = await engine.coherence.registry_sync.read_current(name) if name else None
@@ -35,8 +35,8 @@ async def resolve_endpoint(engine: Engine, endpoint: str) -> str:
 def draft(
     engine: Engine, topic: Topic, caller: Caller, endpoint: str, attributes: Mapping[str, str], protocol: str = SQS
 ) -> Subscription:
-    """A checked subscription, not stored yet; pending unless it is a queue's. Also raises AccessDenied for a host that
-    the server may not call."""
+    """Returns a checked subscription, not stored yet; pending unless it is a queue's. Also raises AccessDenied for a
+    host that the server may not call."""
     subscription_id = str(UUID(int=engine.rng.getrandbits(128), version=4))
     blank = Subscription(id=subscription_id, owner=caller.account, principal=caller.arn, endpoint=endpoint)
     if protocol == SQS:
@@ -66,9 +66,9 @@ def _draft_pending(engine: Engine, topic: Topic, given: Subscription) -> Subscri
 
 
 async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscription:
-    """Returns `new`, a `draft`; or its endpoint's existing subscription, if that has the attributes of `new`. A pending
-    webhook then needs `confirmation.request`. Also raises SubscriptionLimitExceeded; UnsupportedOperation while a
-    node is alive that knows only queues."""
+    """Adds a subscription to the topic. Returns `new`, a `draft`; or its endpoint's existing subscription, if that has
+    the attributes of `new`. A pending webhook then needs `confirmation.request`. Also raises SubscriptionLimitExceeded;
+    UnsupportedOperation while a node is alive that knows only queues."""
     if not new.is_queue:
         await engine.cluster.require(WEBHOOKS)
         new = await passwords.seal(engine.key_ring, new)
@@ -98,8 +98,8 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
-    """Makes all changes or none. A new filter does not inherit a leftover scope, unless an older node is alive, which
-    may just have stored the scope for this filter."""
+    """Changes a subscription's attributes, all or none. A new filter does not inherit a leftover scope, unless an older
+    node is alive, which may just have stored the scope for this filter."""
     lacks_scope = "FilterPolicy" in changes and "FilterPolicyScope" not in changes
     may_reset = lacks_scope and not await engine.cluster.find_nodes_without(EARLY_SCOPES, may_recall=True)
 
@@ -114,13 +114,13 @@ async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, cha
 
 
 async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> None:
-    """Idempotent. What still waits for a webhook is discarded."""
+    """Removes the subscription, if the topic still has it. What still waits for a webhook is discarded."""
     await topics.edit(engine, topic, lambda current: current.without_subscription(subscription_id))
     backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
 
 
 def find_same(key_ring: KeyRing, topic: Topic, wanted: Subscription) -> Subscription | None:
-    """The subscription of that endpoint. Each account has its own for a URL or an address. One whose password
+    """Returns the subscription of that endpoint. Each account has its own for a URL or an address. One whose password
     can't be decrypted matches any password, which is how that is given anew."""
     if wanted.is_queue:
         return find_by_queue(topic, wanted.endpoint)
@@ -131,7 +131,8 @@ def find_same(key_ring: KeyRing, topic: Topic, wanted: Subscription) -> Subscrip
 
 
 def find_by_queue(topic: Topic, queue_arn: str) -> Subscription | None:
-    """A queue has one subscription to a topic, whichever region its ARN names."""
+    """Returns the subscription of this queue, or None. A queue has one subscription to a topic, whichever region its
+    ARN names."""
     name = name_of_arn(queue_arn)
     ending = f":{name.account}:{name.name}" if name else "\0"
     return next((one for one in topic.subscriptions if one.endpoint.endswith(ending) and one.is_queue), None)

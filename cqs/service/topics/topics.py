@@ -58,7 +58,7 @@ async def find(engine: Engine, key: TopicName) -> Topic | None:
 
 
 async def list_all(engine: Engine) -> list[Topic]:
-    """Of all accounts, by account and name."""
+    """Returns the topics of all accounts, sorted by account and name."""
     return sorted(await engine.store.list_topics(), key=lambda topic: topic.key)
 
 
@@ -76,7 +76,7 @@ async def edit(engine: Engine, topic: Topic, change: Callable[[Topic], Topic]) -
 
 
 async def set_attributes(engine: Engine, topic: Topic, changes: Mapping[str, str]) -> Topic:
-    """All or none. An empty value removes an attribute."""
+    """Changes a topic's attributes, all or none. An empty value removes an attribute."""
     return await edit(engine, topic, lambda current: rules.change_topic(current, changes))
 
 
@@ -92,11 +92,12 @@ async def tag(engine: Engine, topic: Topic, tags: Mapping[str, str]) -> None:
 
 
 async def untag(engine: Engine, topic: Topic, keys: Collection[str]) -> None:
-    """Unknown keys are ignored."""
+    """Removes the tags with these keys. Unknown keys are ignored."""
     await edit(engine, topic, lambda now: replace(now, tags={k: v for k, v in now.tags.items() if k not in keys}))
 
 
 async def delete(engine: Engine, topic: Topic) -> None:
-    """With its subscriptions; their queues stay, but what still waits for a webhook is discarded. Idempotent."""
+    """Deletes the topic with its subscriptions; their queues stay, but what still waits for a webhook is discarded.
+    Idempotent."""
     await engine.topics.edit(topic.key, lambda current: None if current and current.uid == topic.uid else current)
     backlog.discard(engine, topic, topic.subscriptions)

@@ -41,6 +41,8 @@ async def run(context: SenderContext) -> None:
 
 
 class Assignment:
+    """Decides which webhooks' backlogs this node posts, and remembers that until the set of nodes changes."""
+
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._nodes: set[str] = set()
@@ -48,7 +50,7 @@ class Assignment:
         """By uid, for those nodes."""
 
     async def choose(self, queues: list[Queue]) -> dict[int, Queue]:
-        """This node's queues by uid; none while it can't tell."""
+        """Returns this node's queues by uid; none while it can't tell."""
         cluster = self._cluster
         if cluster.is_standalone or not queues:
             return {queue.uid: queue for queue in queues}

@@ -31,13 +31,15 @@ _log = structlog.get_logger("cqs.webhooks")
 
 
 class Form(StrEnum):
+    """Tells whether a request's body is SNS's envelope, the raw message, or a request to confirm the subscription."""
+
     ENVELOPE = "envelope"
     RAW = "raw"
     CONFIRMATION = "confirmation"
 
 
 class Heading(NamedTuple):
-    """What a request's headers say of its body. `message_id` is the one that the publisher got."""
+    """Holds what a request's headers say of its body. `message_id` is the one that the publisher got."""
 
     form: Form
     message_id: str
@@ -48,7 +50,7 @@ class Heading(NamedTuple):
 
 
 def split_heading(message: Message) -> tuple[Message, Heading | None]:
-    """The message without its heading, and that; None if it has none."""
+    """Returns the message without its heading, and the heading, which is None if it has none."""
     words = next((one.value.decode().split() for one in message.attributes if one.name == HEADING), None)
     if words is None:
         return message, None
@@ -57,12 +59,13 @@ def split_heading(message: Message) -> tuple[Message, Heading | None]:
 
 
 def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
-    """The topic's name is in it for those who read metrics."""
+    """Returns the name of the queue that holds a webhook's backlog. The topic's name is in it for those who read
+    metrics."""
     return QueueName(WEBHOOK_ACCOUNT, f"{topic.name[:40]}-{subscription.id}")
 
 
 def read_owner(queue: Queue) -> tuple[TopicName, str]:
-    """The topic of such a queue, and the id of its subscription."""
+    """Returns the topic of such a queue, and the id of its subscription."""
     return TopicName(queue.tags["account"], queue.tags["topic"]), queue.tags["subscription"]
 
 

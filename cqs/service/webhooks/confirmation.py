@@ -29,8 +29,8 @@ _UNSUBSCRIBED_START = envelope.write_members({"Type": UNSUBSCRIBED}).encode()
 
 
 async def request(engine: Engine, topic: Topic, subscription: Subscription, base_url: str) -> None:
-    """Asks the receiver of a stored subscription, unless that is no pending webhook. `base_url` is the server's. Also
-    raises ServiceUnavailable."""
+    """Queues a request that the receiver confirm its stored subscription, if that is a pending webhook. `base_url` is
+    the server's. Also raises ServiceUnavailable."""
     if not (subscription.is_webhook and subscription.is_pending):
         return
     text = (
@@ -56,7 +56,7 @@ async def request(engine: Engine, topic: Topic, subscription: Subscription, base
 
 
 async def confirm(engine: Engine, topic: Topic, token: str, *, is_authenticated: bool) -> Subscription:
-    """Returns the subscription that has this token. Idempotent. Also raises InvalidParameter, NotFound."""
+    """Confirms and returns the subscription that has this token. Idempotent. Also raises InvalidParameter, NotFound."""
 
     def find(current: Topic) -> Subscription:
         for one in current.subscriptions:
@@ -93,12 +93,12 @@ async def cancel(engine: Engine, topic: Topic, webhook: Subscription, base_url: 
 
 
 def read_type(body: bytes) -> str:
-    """The Type of a message that `request` has made."""
+    """Returns the Type of a message that `request` has made."""
     return UNSUBSCRIBED if body.startswith(_UNSUBSCRIBED_START) else SUBSCRIBED
 
 
 def is_due(subscription: Subscription, body: bytes) -> bool:
-    """Whether a message that `request` has made is still to be posted."""
+    """Returns whether a message that `request` has made is still to be posted."""
     return subscription.is_pending and read_type(body) == _choose_type(subscription)
 
 

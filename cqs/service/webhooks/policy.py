@@ -27,7 +27,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class Retries(msgspec.Struct, frozen=True, rename="camel"):
-    """None = not given."""
+    """Describes how often a failed call is repeated, and after which delays. A field that was not given is None."""
 
     min_delay_target: _Seconds | None = None
     max_delay_target: _Seconds | None = None
@@ -39,15 +39,20 @@ class Retries(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Throttle(msgspec.Struct, frozen=True, rename="camel"):
+    """Limits how many calls a webhook gets in a second."""
+
     max_receives_per_second: Annotated[int, Meta(ge=1, le=1 << 31)] | None = None
 
 
 class Request(msgspec.Struct, frozen=True, rename="camel"):
+    """Sets the Content-Type with which a webhook is called."""
+
     header_content_type: str | None = None
 
 
 class Policy(msgspec.Struct, frozen=True, rename="camel"):
-    """A subscription's. The sickly policy and `guaranteed` have no effect, as on SNS."""
+    """Holds a subscription's DeliveryPolicy: its retries, rate and content type. The sickly policy and `guaranteed`
+    have no effect, as on SNS."""
 
     healthy_retry_policy: Retries | None = None
     sickly_retry_policy: Retries | None = None
@@ -57,7 +62,7 @@ class Policy(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def rate(self) -> int:
-        """Most calls a second; 0 = no limit."""
+        """The most calls in a second, or 0 for no limit."""
         return (self.throttle_policy or Throttle()).max_receives_per_second or 0
 
     @property
@@ -65,7 +70,7 @@ class Policy(msgspec.Struct, frozen=True, rename="camel"):
         return (self.request_policy or Request()).header_content_type or "text/plain; charset=UTF-8"
 
     def find_delay_s(self, retry: int) -> float | None:
-        """The time before this retry, counted from 1; None if the policy has fewer."""
+        """Returns the time before this retry, counted from 1; None if the policy has fewer."""
         delays = _list_delays(self.healthy_retry_policy or Retries())
         return delays[retry - 1] if retry <= len(delays) else None
 
@@ -87,25 +92,27 @@ class _TopicPolicy(msgspec.Struct, frozen=True):
 
 
 def check_topic_policy(text: str) -> None:
-    """Raises ValueError with the reason."""
+    """Checks a new DeliveryPolicy of a topic. Raises ValueError with the reason."""
     _parse_defaults(text)
     _check_members(msgspec.json.decode(text), _decode(text, _TopicPolicy))
 
 
 def check_subscription_policy(text: str) -> None:
-    """Raises ValueError with the reason."""
+    """Checks a new DeliveryPolicy of a subscription. Raises ValueError with the reason."""
     policy = _parse_policy(text)
     _check_members(msgspec.json.decode(text), policy)
 
 
 def find_effective(topic: Topic, subscription: Subscription | None = None) -> Policy:
-    """Each part is the subscription's, else the topic's, else SNS's default."""
+    """Returns the policy that applies to a subscription. Each part is the subscription's, else the topic's, else SNS's
+    default."""
     own = subscription.attributes.get(ATTRIBUTE, "") if subscription else ""
     return _combine(topic.attributes.get(ATTRIBUTE, ""), own)
 
 
 def describe_topic(topic: Topic) -> dict[str, str]:
-    """Its attributes DeliveryPolicy, if it has one, and EffectiveDeliveryPolicy, as SNS returns them."""
+    """Returns the topic's attributes DeliveryPolicy, if it has one, and EffectiveDeliveryPolicy, as SNS returns
+    them."""
     text, effective = topic.attributes.get(ATTRIBUTE, ""), find_effective(topic)
     given = _read_defaults(text)
     is_forced = bool(given and given.disable_subscription_overrides)
@@ -117,7 +124,7 @@ def describe_topic(topic: Topic) -> dict[str, str]:
 
 
 def describe_subscription(topic: Topic, subscription: Subscription) -> dict[str, str]:
-    """As `describe_topic`. Only a webhook has an effective policy."""
+    """Returns the attributes of `describe_topic` for a subscription. Only a webhook has an effective policy."""
     given = _read_policy(subscription.attributes.get(ATTRIBUTE, ""))
     attributes = {} if given is None else {ATTRIBUTE: _encode(given)}
     if subscription.is_webhook:
@@ -126,7 +133,7 @@ def describe_subscription(topic: Topic, subscription: Subscription) -> dict[str,
 
 
 def normalize(text: str) -> object:
-    """A value that is equal for policies that SNS returns alike."""
+    """Returns a value that is equal for policies that SNS returns alike."""
     defaults = _read_defaults(text)
     if defaults is not None:
         return defaults.to_policy(), bool(defaults.disable_subscription_overrides)
@@ -143,14 +150,15 @@ def _combine(topic_text: str, own_text: str) -> Policy:
 
 
 def _fill(given: Retries) -> Retries:
-    """SNS's default is three retries, 20 s apart."""
+    """Completes a retry policy with defaults. SNS's default is three retries, 20 s apart."""
     low = given.min_delay_target or min(20, given.max_delay_target or 20)
     return _overlay(Retries(low, max(low, 20), 3, 0, 0, 0, "linear"), given)
 
 
 @lru_cache(256)
 def _list_delays(given: Retries) -> tuple[float, ...]:
-    """Four phases: no delay, the least, a back-off from the least to the most, and the most. Raises ValueError."""
+    """Returns the delay before each retry, in four phases: no delay, the least, a back-off from the least to the most,
+    and the most. Raises ValueError."""
     retries = _fill(given)
     low, high, count, at_high, at_once, at_low, function = msgspec.structs.astuple(retries)
     steps, function = count - at_once - at_low - at_high, function.lower()

@@ -57,7 +57,8 @@ _log = structlog.get_logger("cqs.webhooks")
 
 
 class NoAnswer(Exception):
-    """A call got no status. Its text says why, and has nothing of the URL but its host."""
+    """Raised when a call to a webhook gets no HTTP status. Its text says why, and has nothing of the URL but its
+    host."""
 
 
 Post = Callable[[str, Mapping[str, str], bytes], Awaitable[int]]
@@ -66,7 +67,8 @@ Post = Callable[[str, Mapping[str, str], bytes], Awaitable[int]]
 
 @dataclass(eq=False)
 class SenderContext:
-    """What the senders of a node share. `post` ends within `timeout_ms`."""
+    """Holds what the senders of a node share: the HTTP client, and the three budgets of memory. `post` ends within
+    `timeout_ms`."""
 
     engine: Engine
     mode: Mode
@@ -83,11 +85,11 @@ class _Target(NamedTuple):
     compiled: CompiledTopic
     subscription: Subscription
     password: str | None
-    """None = the master key does not decrypt it."""
+    """It is None if the master key does not decrypt it."""
 
 
-class _Letter(NamedTuple):
-    """A received message. Its text is kept only as `body`, so that a call holds it once."""
+class _Outgoing(NamedTuple):
+    """Holds a received message, ready to be posted. Its text is kept only as `body`, so that a call holds it once."""
 
     message: Message
     heading: Heading
@@ -96,15 +98,15 @@ class _Letter(NamedTuple):
     attempt: int
 
 
-def _prepare(delivery: Delivery) -> _Letter:
+def _prepare(delivery: Delivery) -> _Outgoing:
     message, heading = backlog.split_heading(delivery.message)
     assert heading is not None
     body, attempt = message.body.encode(), delivery.received.receive_count
-    return _Letter(replace(message, body=""), heading, body, delivery.handle, attempt)
+    return _Outgoing(replace(message, body=""), heading, body, delivery.handle, attempt)
 
 
-class _ImpatientPermit(Permit):
-    """Is refused where another would wait in line."""
+class _NonBlockingPermit(Permit):
+    """Raises Overloaded where another permit would wait in line."""
 
     async def wait(self, size: int) -> None:
         raise Overloaded
@@ -112,11 +114,12 @@ class _ImpatientPermit(Permit):
 
 class _Failure(NamedTuple):
     reason: str
-    may_pass: bool
+    is_retryable: bool
 
 
 class Sender:
-    """Belongs to one event loop."""
+    """Receives from one webhook's backlog, posts each message, and retries it by the delivery policy. Belongs to one
+    event loop."""
 
     def __init__(self, context: SenderContext, queue: Queue) -> None:
         self._context, self._engine, self._queue = context, context.engine, queue
@@ -131,7 +134,8 @@ class Sender:
         self._end_wait: Callable[[], None] | None = None
 
     async def run(self) -> None:
-        """Returns after `stop`, when the calls under way have ended. Raises nothing but cancellation."""
+        """Posts messages as they arrive. Returns after `stop`, when the calls under way have ended. Raises nothing but
+        cancellation."""
         async with asyncio.TaskGroup() as group:
             while not self._is_stopped:
                 try:
@@ -178,7 +182,7 @@ class Sender:
         engine, (budget, room) = self._engine, self._choose_budget()
         queue, began_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
         count_max, self._count_max = min(self._count_max, room), 1
-        permit = (_ImpatientPermit if self._calls or count_max > 1 else Permit)(budget, queue.uid)
+        permit = (_NonBlockingPermit if self._calls or count_max > 1 else Permit)(budget, queue.uid)
         try:
             deliveries = await self._receive(queue, permit, count_max)
             if not deliveries and count_max > 1:
@@ -189,10 +193,10 @@ class Sender:
             target = await self._find_or_release(queue, deliveries)
             if target is None:
                 return WAIT_S
-            for letter in map(_prepare, deliveries):
+            for outgoing in map(_prepare, deliveries):
                 own = Permit(budget, queue.uid)
-                own.resize(max(CALL_BYTES_MIN, len(letter.body) + letter.message.weight))
-                call = group.create_task(self._deliver(queue, target, letter, own))
+                own.resize(max(CALL_BYTES_MIN, len(outgoing.body) + outgoing.message.weight))
+                call = group.create_task(self._deliver(queue, target, outgoing, own))
                 self._calls.add(call)
                 call.add_done_callback(self._calls.discard)
         except Overloaded:
@@ -206,7 +210,7 @@ class Sender:
         return len(deliveries) / rate if rate else 0
 
     def _choose_budget(self) -> tuple[FairSemaphore, int]:
-        """The budget of the next calls, and how many may start in it."""
+        """Returns the budget of the next calls, and how many may start in it."""
         context, count, since_s = self._context, len(self._calls), self._engine.clock.monotonic_s() - PROMPT_S
         earned = sum(answered_s >= since_s for answered_s in self._prompt_answers_s) + (not self._is_slow)
         if self._failure or count >= earned:
@@ -214,7 +218,8 @@ class Sender:
         return context.prompt, min(earned, CALLS_MAX) - count
 
     async def _receive(self, queue: Queue, permit: Permit, count_max: int) -> list[Delivery]:
-        """Waits only for one message: the budget may be full by the time that it comes."""
+        """Receives from the backlog. It waits only if it asks for one message: the budget may be full by the time that
+        it comes."""
 
         def keep_end(end: Callable[[], None] | None) -> None:
             self._end_wait = end
@@ -264,57 +269,58 @@ class Sender:
                 if not held.ready + held.in_flight:
                     await queues.delete(engine, queue)
 
-    async def _deliver(self, queue: Queue, target: _Target, letter: _Letter, permit: Permit) -> None:
-        """Never raises: after an error the message returns when its lease ends."""
+    async def _deliver(self, queue: Queue, target: _Target, outgoing: _Outgoing, permit: Permit) -> None:
+        """Makes one attempt to post a message, and releases its permit. Never raises: after an error the message
+        returns when its lease ends."""
         try:
-            await self._attempt(queue, target, letter)
+            await self._attempt(queue, target, outgoing)
         except Exception as error:
             report_failure(error, queue.name)
         finally:
             permit.resize(0)
 
-    async def _attempt(self, queue: Queue, target: _Target, letter: _Letter) -> None:
+    async def _attempt(self, queue: Queue, target: _Target, outgoing: _Outgoing) -> None:
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
-        is_copy, delay_s, began_s = letter.heading.form is not Form.CONFIRMATION, None, engine.clock.monotonic_s()
-        is_due = is_copy or confirmation.is_due(subscription, letter.body)
-        failure = await self._call(target, letter) if is_due else None
+        is_copy, delay_s, began_s = outgoing.heading.form is not Form.CONFIRMATION, None, engine.clock.monotonic_s()
+        is_due = is_copy or confirmation.is_due(subscription, outgoing.body)
+        failure = await self._call(target, outgoing) if is_due else None
         if is_copy:
             self._is_slow = engine.clock.monotonic_s() - began_s > PROMPT_S
             if not (failure or self._is_slow):
                 self._prompt_answers_s.append(engine.clock.monotonic_s())
         self._failure = failure.reason[: limits.TAG_VALUE_MAX] if failure else ""
-        if failure and failure.may_pass:
-            delay_s = policy.find_effective(topic, subscription).find_delay_s(letter.attempt)
+        if failure and failure.is_retryable:
+            delay_s = policy.find_effective(topic, subscription).find_delay_s(outgoing.attempt)
         if is_copy:
             if failure is None:
                 copy = Copy(subscription, CopyOutcome.DELIVERED)
             elif delay_s is not None:
                 copy = Copy(subscription, CopyOutcome.RETRIED, reason=failure.reason)
             else:
-                copy = await self._give_up(target, letter, failure.reason)
-            engine.listener.posted(topic, letter.heading.message_id, copy)
+                copy = await self._give_up(target, outgoing, failure.reason)
+            engine.listener.posted(topic, outgoing.heading.message_id, copy)
         if delay_s is None:
-            await delete.delete(engine, queue, letter.handle)
+            await delete.delete(engine, queue, outgoing.handle)
         else:
             with suppress(ReceiptHandleExpired):
-                await visibility.change(engine, queue, letter.handle, round(delay_s * 1_000))
+                await visibility.change(engine, queue, outgoing.handle, round(delay_s * 1_000))
 
-    async def _call(self, target: _Target, letter: _Letter) -> _Failure | None:
+    async def _call(self, target: _Target, outgoing: _Outgoing) -> _Failure | None:
         topic, subscription = target.compiled.topic, target.subscription
-        message, heading = letter.message, letter.heading
+        message, heading = outgoing.message, outgoing.heading
         if not may_call(self._context.mode, topic, subscription):
-            return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
+            return _Failure(f"The subscription {REFUSED_ACCOUNT}.", is_retryable=False)
         if self._is_too_old(message):
             return _Failure(
                 f"The message waited for more than {AGE_DAYS_MAX} days without being delivered to the receiver.",
-                may_pass=False,
+                is_retryable=False,
             )
         if subscription.is_cancelled and heading.form is not Form.CONFIRMATION:
-            return _Failure("The receiver has unsubscribed.", may_pass=False)
+            return _Failure("The receiver has unsubscribed.", is_retryable=False)
         if target.password is None:
-            return _Failure(passwords.LOCKED, may_pass=True)
+            return _Failure(passwords.LOCKED, is_retryable=True)
         url, headers = urls.split_login(subscription, target.password)
-        kind = confirmation.read_type(letter.body) if heading.form is Form.CONFIRMATION else "Notification"
+        kind = confirmation.read_type(outgoing.body) if heading.form is Form.CONFIRMATION else "Notification"
         is_first = kind == confirmation.SUBSCRIBED
         headers |= {
             "x-amz-sns-message-type": kind,
@@ -327,18 +333,21 @@ class Sender:
             "User-Agent": USER_AGENT,
         }
         try:
-            status = await self._context.post(url, headers, letter.body)
+            status = await self._context.post(url, headers, outgoing.body)
         except NoAnswer as error:
-            return _Failure(str(error), may_pass=True)
+            return _Failure(str(error), is_retryable=True)
         if 200 <= status < 300:
             return None
         hint = " Redirects are not followed." if 300 <= status < 400 else ""
-        return _Failure(f"The receiver answered with status {status}.{hint}", may_pass=status >= 500 or status == 429)
+        return _Failure(
+            f"The receiver answered with status {status}.{hint}", is_retryable=status >= 500 or status == 429
+        )
 
-    async def _give_up(self, target: _Target, letter: _Letter, reason: str) -> Copy:
-        """The dead letter is the request's body, which a raw subscription passes on unchanged."""
+    async def _give_up(self, target: _Target, outgoing: _Outgoing, reason: str) -> Copy:
+        """Sends an undeliverable copy to the dead-letter queue, or else to the kept copies. The dead letter is the
+        request's body, which a raw subscription passes on unchanged."""
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
-        message, heading = replace(letter.message, body=letter.body.decode()), letter.heading
+        message, heading = replace(outgoing.message, body=outgoing.body.decode()), outgoing.heading
         content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
         envelope = Envelope(topic=topic, notification=content, message_id=heading.message_id)
         raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})

@@ -18,7 +18,8 @@ _CHARACTERS = re.compile(r"[!-\[\]-~]+")
 
 
 def split_password(protocol: str, url: str) -> tuple[str, str]:
-    """The URL with MASK for its password, and that; "" if it has none. Raises InvalidParameter."""
+    """Returns the URL with MASK for its password, and the password, which is "" if it has none. Raises
+    InvalidParameter."""
     if not url.startswith(f"{protocol}://"):
         raise InvalidParameter("Endpoint must match the specified protocol")
     found = _URL.fullmatch(url) if len(url) <= URL_MAX and _CHARACTERS.fullmatch(url) else None
@@ -32,7 +33,7 @@ def split_password(protocol: str, url: str) -> tuple[str, str]:
 
 
 def split_login(subscription: Subscription, password: str = "") -> tuple[str, dict[str, str]]:
-    """Its URL without user and password, and the header that has these."""
+    """Returns the webhook's URL without user and password, and the header that has these."""
     found = _URL.fullmatch(subscription.endpoint)
     assert found is not None
     login = b64encode(unquote_to_bytes(f"{found['user']}:{password}")).decode()
