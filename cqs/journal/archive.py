@@ -37,7 +37,7 @@ _environment_lock = threading.Lock()
 
 
 class Entry(NamedTuple):
-    """A journal file in the archive. `key` is its path below the archive's URL."""
+    """Describes a journal file in the archive. `key` is its path below the archive's URL."""
 
     key: str
     size: int
@@ -45,7 +45,7 @@ class Entry(NamedTuple):
 
 
 class Archive(ABC):
-    """The files below one URL."""
+    """Stores, lists and fetches the journal files below one URL."""
 
     warnings: tuple[str, ...] = ()
     """A sentence for each variable that is set, but has no effect."""
@@ -59,12 +59,12 @@ class Archive(ABC):
         self._write(_PROBE, b"")
 
     def list_hours(self, from_ms: int, until_ms: int) -> Iterator[Entry]:
-        """The files uploaded in the hours of both times and in those between, with one listing for each hour."""
+        """Yields the files uploaded in the hours of both times and in those between, with one listing for each hour."""
         for hour in range(from_ms // HOUR_MS, until_ms // HOUR_MS + 1):
             yield from self._list(_name_hour(hour * HOUR_MS))
 
     def list_all(self) -> Iterator[Entry]:
-        """The files in all folders."""
+        """Returns the files in all folders."""
         return self._list("")
 
     @abstractmethod
@@ -80,8 +80,8 @@ class Archive(ABC):
 
 
 def open_archive(url: str) -> Archive:
-    """The archive at `s3://bucket/prefix`, or in a directory. Makes no request. Raises OSError if the URL or the AWS_*
-    variables can't be used."""
+    """Returns the archive at `s3://bucket/prefix`, or in a directory. Makes no request. Raises OSError if the URL or
+    the AWS_* variables can't be used."""
     if match := _S3_URL.fullmatch(url):
         return _Bucket(match["bucket"], (match["prefix"] or "").strip("/"))
     if "://" in url:
@@ -90,7 +90,8 @@ def open_archive(url: str) -> Archive:
 
 
 class _Directory(Archive):
-    """Its root is never created: where a mount is missing, files would stay on this machine unnoticed."""
+    """Keeps the archive in a shared directory. Its root is never created: where a mount is missing, files would stay on
+    this machine unnoticed."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -130,6 +131,8 @@ class _Directory(Archive):
 
 
 class _Bucket(Archive):
+    """Keeps the archive in an S3 bucket."""
+
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket, self._prefix = bucket, prefix
         self._config, self._client_options, self.warnings = read_settings(bucket, os.environ)
@@ -155,7 +158,8 @@ class _Bucket(Archive):
         target.write_bytes(data)
 
     def _write(self, key: str, data: bytes) -> None:
-        """Object Lock demands a checksum, which not every storage accepts. So it is sent from the first demand on."""
+        """Uploads one object. Object Lock demands a checksum, which not every storage accepts. So it is sent from the
+        first demand on."""
         try:
             self._put(key, data)
         except OSError as error:
@@ -178,7 +182,8 @@ class _Bucket(Archive):
 
 @contextmanager
 def _hiding_empty_variables() -> Iterator[None]:
-    """obstore takes "" for a value, and no argument can unset one. `os.environ` stays as it is."""
+    """Hides the empty AWS_* variables from obstore within the block. obstore takes "" for a value, and no argument can
+    unset one. `os.environ` stays as it is."""
     with _environment_lock:
         empty = [name for name, value in os.environ.items() if name.startswith("AWS_") and not value]
         for name in empty:

@@ -28,7 +28,7 @@ _REMEDIES = {
 
 
 def summarize(text: str, environ: Mapping[str, str]) -> str:
-    """The reason without secrets, followed by its remedy if one is known."""
+    """Returns the reason without secrets, followed by its remedy if one is known."""
     reason = _find_reason(text)
     remedy = next((f"; {remedy}" for pattern, remedy in _REMEDIES.items() if re.search(pattern, reason)), "")
     reason = re.sub(r"://(?:[^\s/]*@)?([^\s/?]*)\S*", r"://\1", reason)

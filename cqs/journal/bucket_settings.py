@@ -37,7 +37,7 @@ _UNUSED = {
 
 
 class BucketSettings(NamedTuple):
-    """What obstore needs besides the variables that it reads, and a warning for each variable without effect."""
+    """Holds what obstore needs besides the variables that it reads, and a warning for each variable without effect."""
 
     config: dict[str, str]
     client_options: dict[str, str | bool]
@@ -45,7 +45,8 @@ class BucketSettings(NamedTuple):
 
 
 def read_settings(bucket: str, environ: Mapping[str, str]) -> BucketSettings:
-    """The settings of that bucket. Raises OSError. No error or warning repeats a variable's value."""
+    """Translates the AWS_* variables into obstore's settings for the bucket. Raises OSError. No error or warning
+    repeats a variable's value."""
     # An empty endpoint is refused: a missing value in a template must not send the journal to Amazon.
     endpoint = _read_url(environ, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
     environ = {name: value for name, value in environ.items() if value}
@@ -69,7 +70,7 @@ def read_settings(bucket: str, environ: Mapping[str, str]) -> BucketSettings:
 
 
 def _read_url(environ: Mapping[str, str], *names: str) -> str:
-    """The first of these variables that is set, or "". obstore panics at a malformed URL."""
+    """Returns the first of these variables that is set, or "". obstore panics at a malformed URL."""
     for name in names:
         if name in environ:
             match = _URL.fullmatch(environ[name])
@@ -84,7 +85,7 @@ def _is_on(environ: Mapping[str, str], name: str) -> bool:
 
 
 def _name_host(service: str, environ: Mapping[str, str]) -> str:
-    """Amazon's host for "s3" or "sts". obstore knows neither China, FIPS nor dual-stack."""
+    """Returns Amazon's host for "s3" or "sts". obstore knows neither China, FIPS nor dual-stack."""
     name = "AWS_REGION" if "AWS_REGION" in environ else "AWS_DEFAULT_REGION"
     if not re.fullmatch(r"[A-Za-z0-9-]+", region := environ.get(name, "us-east-1")):
         raise OSError(f'{name} must be a region such as "eu-west-1"')
@@ -108,7 +109,8 @@ def _locate_at_amazon(bucket: str, environ: Mapping[str, str]) -> dict[str, str]
 
 
 def _locate_credentials(environ: Mapping[str, str]) -> dict[str, str]:
-    """The endpoint that issues them, if any. obstore uses the machine's role even if told to use a profile or none."""
+    """Returns the setting for the endpoint that issues credentials, if any. obstore uses the machine's role even if
+    told to use a profile or none."""
     if _is_on(environ, "AWS_SKIP_SIGNATURE"):
         return {}
     source = next((names for names in _SOURCES if all(name in environ for name in names)), None)

@@ -54,7 +54,8 @@ _RARE_OF_A_SEND = _ORDER | {"visible_ms": 0, "message_id": "", "attributes": Non
 
 
 class Alive(NamedTuple):
-    """The fields of the event `alive`."""
+    """Holds the fields of the event `alive`, which is the journal's heartbeat and also carries facts about the server
+    and its workload."""
 
     oldest_ms: int = 0
     run: str = ""
@@ -85,11 +86,12 @@ _NAMES = {
 
 
 class EventBatch:
-    """The events of one kind, each told as nothing, a plain value, or a tuple of them (_NAMES)."""
+    """Collects the events of one kind for the next frame. Each is given as None, a plain value, or a tuple of the
+    fields in _NAMES."""
 
     def __init__(self, event: EventName, calls: list[Any], now_ms: Callable[[], int], full: Callable[[], None]) -> None:
-        """`calls`: the list that all kinds share, as in a pack (`cqs.journal.calls`), but with the queue itself for its
-        index. `full` is called when there are LINES_MAX events or more."""
+        """`calls` is the list that all kinds share, as in a pack (`cqs.journal.calls`), but with the queue itself for
+        its index. `full` is called when there are LINES_MAX events or more."""
         self._event = event.value
         self._names = _NAMES.get(event, ())
         self._calls = calls
@@ -98,40 +100,42 @@ class EventBatch:
         self.clear()
 
     def clear(self) -> None:
-        self.things: list[Any] = []
+        self.items: list[Any] = []
         """One for each event; of messages, the address."""
         self._digests = bytearray()
         self._numbers: list[int] = []
         self._rare: dict[int, tuple[Any, ...]] = {}
         """What few messages have, by their place."""
 
-    def add(self, queue: Queue, things: Sequence[Any], common: Any) -> None:
-        """A call of now: an event for each of the things, at least one, and the value that they share."""
-        self.things += things
-        self._calls += self._event, len(things), self._now_ms(), queue, common
-        if len(self.things) >= LINES_MAX:
+    def add(self, queue: Queue, items: Sequence[Any], common: Any) -> None:
+        """Records one call of the listener at the present time, with an event for each item. There must be at least
+        one. `common` is the value that they share."""
+        self.items += items
+        self._calls += self._event, len(items), self._now_ms(), queue, common
+        if len(self.items) >= LINES_MAX:
             self._full()
 
     def fields(self) -> Fields:
-        """For each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
+        """Returns for each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
         if len(self._names) > 1:
-            return to_columns(self._names, self.things)
-        return dict.fromkeys(self._names, self.things)
+            return to_columns(self._names, self.items)
+        return dict.fromkeys(self._names, self.items)
 
     def _of_rare(self, usual: dict[str, Any]) -> Fields:
         if not self._rare:
             return {}
         nothing = tuple(usual.values())
-        rows = [self._rare.get(place, nothing) for place in range(len(self.things))]
+        rows = [self._rare.get(place, nothing) for place in range(len(self.items))]
         return to_columns(usual, rows)
 
 
 class _Sends(EventBatch):
-    """Told as messages. Without sender and time: a call's messages share them."""
+    """Collects sends, which are given as messages. It leaves out sender and time, since a call's messages share
+    them."""
 
-    def add(self, queue: Queue, things: Sequence[Message], common: Any) -> None:
-        addresses, digests, sizes = self.things, self._digests, self._numbers
-        for one in things:
+    def add(self, queue: Queue, items: Sequence[Message], common: Any) -> None:
+        addresses, digests, sizes = self.items, self._digests, self._numbers
+        for one in items:
             if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id:
                 sequence = one.sequence if queue.settings.is_fifo else 0
                 stated = {each.name: each.value[:STATED_MAX] for each in one.attributes if each.name in _ATTRIBUTES}
@@ -141,59 +145,60 @@ class _Sends(EventBatch):
             addresses.append(one.address)
             digests += one.md5 or _digest_of(body)
             sizes.append(len(body) if body.isascii() else len(body.encode(errors="replace")))
-        self._calls += self._event, len(things), self._now_ms(), queue, common
+        self._calls += self._event, len(items), self._now_ms(), queue, common
         if len(addresses) >= LINES_MAX:
             self._full()
 
     def fields(self) -> Fields:
-        return {"address": self.things, "md5": self._digests, "bytes": self._numbers} | self._of_rare(_RARE_OF_A_SEND)
+        return {"address": self.items, "md5": self._digests, "bytes": self._numbers} | self._of_rare(_RARE_OF_A_SEND)
 
 
 class _Moves(_Sends):
-    """Told as pairs of the old address and the new message."""
+    """Collects moves, which are given as pairs of the old address and the new message."""
 
     def clear(self) -> None:
         super().clear()
         self._origins: list[tuple[int, str, int]] = []
 
-    def add(self, queue: Queue, things: Sequence[Any], common: Any) -> None:
-        self._origins += [(old, new.sender_id, new.sent_ms) for old, new in things]
-        super().add(queue, [new for _, new in things], common)
+    def add(self, queue: Queue, items: Sequence[Any], common: Any) -> None:
+        self._origins += [(old, new.sender_id, new.sent_ms) for old, new in items]
+        super().add(queue, [new for _, new in items], common)
 
     def fields(self) -> Fields:
         origins = to_columns(("address", "sender_id", "sent_ms"), self._origins)
-        return super().fields() | {"to_address": self.things} | origins
+        return super().fields() | {"to_address": self.items} | origins
 
 
 class _Receives(EventBatch):
-    """Told as `Received`. Those that were released reached nobody, and are written without a digest."""
+    """Collects receives, which are given as `Received`. Those that were released reached nobody, and are written
+    without a digest."""
 
-    def add(self, queue: Queue, things: Sequence[Received], common: Any) -> None:
-        addresses, digests, numbers = self.things, self._digests, self._numbers
-        for one in things:
+    def add(self, queue: Queue, items: Sequence[Received], common: Any) -> None:
+        addresses, digests, numbers = self.items, self._digests, self._numbers
+        for one in items:
             if one.group or one.sequence or one.is_pop:
                 self._rare[len(addresses)] = one.group or "", one.sequence if queue.settings.is_fifo else 0, one.is_pop
             if (message := one.message) is not None:
                 digests += message.md5 or _digest_of(message.body)
             addresses.append(one.address)
             numbers += one.sent_ms, one.receive_number, one.receive_count, one.received_ms, one.hidden_until_ms
-        self._calls += self._event, len(things), self._now_ms(), queue, common
+        self._calls += self._event, len(items), self._now_ms(), queue, common
         if len(addresses) >= LINES_MAX:
             self._full()
 
     def fields(self) -> Fields:
         numbers = {name: self._numbers[at :: len(_OF_A_RECEIVE)] for at, name in enumerate(_OF_A_RECEIVE)}
         digests = b"" if self._event == EventName.GIVEN_BACK else self._digests
-        return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_RARE_OF_A_RECEIVE)}
+        return {"address": self.items, "md5": digests, **numbers, **self._of_rare(_RARE_OF_A_RECEIVE)}
 
 
 def measure_attributes(attributes: Sequence[Attribute]) -> int:
-    """About their size; nothing is encoded for it."""
+    """Estimates the bytes of the attributes without encoding them."""
     return sum([len(one.name) + len(one.data_type) + len(one.value) for one in attributes])
 
 
 def _digest_of(body: str) -> bytes:
-    """Also of a text that is not valid Unicode: a witness never raises."""
+    """Returns the body's MD5, even if it is not valid Unicode, since a listener must never raise."""
     return raw_of_body(body if body.isascii() else body.encode(errors="replace").decode())
 
 
@@ -211,19 +216,20 @@ _log = structlog.get_logger("cqs.journal")
 
 
 class Frame(NamedTuple):
-    """Calls as bytes, and how many lines they become."""
+    """Holds encoded calls for the recorder. `lines` is the number of their events."""
 
     data: bytes
     lines: int
 
 
 class Buffer:
-    """Belongs to the event loop. `dropped` counts the lines that did not fit or were lost later."""
+    """Packs events into frames, and holds up to `bytes_max` of them until the recorder takes them. Belongs to the event
+    loop. `dropped` counts the lines that did not fit or were lost later."""
 
     def __init__(self, bytes_max: int, clock: Clock) -> None:
         self._bytes_max = bytes_max
         self._calls: list[Any] = []
-        self.told = {event: kind(event, self._calls, clock.now_ms, self._full) for event, kind in KINDS.items()}
+        self.batches = {event: kind(event, self._calls, clock.now_ms, self._full) for event, kind in KINDS.items()}
         """By kind. A short call may be added there directly."""
         self._frames: deque[Frame] = deque()
         self._bytes = 0
@@ -232,14 +238,14 @@ class Buffer:
         self.is_ready: Callable[[], None] = lambda: None
         """Called when a frame is full."""
 
-    def put(self, event: EventName, queue: Queue, things: Sequence[Any], common: Any = "") -> None:
-        """A call of now: an event for each of the things (`cqs.journal.buffer`), however many, and the value that they
+    def put(self, event: EventName, queue: Queue, items: Sequence[Any], common: Any = "") -> None:
+        """Records an event for each item at the present time, however many there are. `common` is the value that they
         share. Never waits."""
-        for at in range(0, len(things), LINES_MAX):
-            self.told[event].add(queue, things[at : at + LINES_MAX], common)
+        for at in range(0, len(items), LINES_MAX):
+            self.batches[event].add(queue, items[at : at + LINES_MAX], common)
 
     def take(self) -> Frame | None:
-        """The oldest frame, possibly a partial one; None when there is nothing to report."""
+        """Returns the oldest frame, possibly a partial one; None when there is nothing to report."""
         if not self._frames and (self._calls or self._unreported):
             self._frame()
         if not self._frames:
@@ -265,7 +271,7 @@ class Buffer:
         try:
             frame = Frame(encode_frame(self._unreported, pack), count_events(pack))
         except ValueError as error:
-            self._unfit(", ".join(pack[2]), count_events(pack), error)
+            self._drop_unencodable(", ".join(pack[2]), count_events(pack), error)
             frame = Frame(encode_frame(self._unreported, NOTHING), 0)
         if self._bytes + len(frame.data) > self._bytes_max:
             self.miss(frame.lines)
@@ -275,28 +281,29 @@ class Buffer:
             self._bytes += len(frame.data)
 
     def _groups(self) -> dict[str, Group]:
-        """Takes the events that were told."""
+        """Encodes the collected events by kind, and empties their batches."""
         groups: dict[str, Group] = {}
-        for event, told in self.told.items():
-            if not told.things:
+        for event, batch in self.batches.items():
+            if not batch.items:
                 continue
             try:
-                fields = told.fields()
+                fields = batch.fields()
                 raw = {name: fields.pop(name) for name in RAW if name in fields}
-                groups[event.value] = len(told.things), encode_members(shortened(fields)), raw
+                groups[event.value] = len(batch.items), encode_members(shortened(fields)), raw
             except (TypeError, ValueError) as error:
-                self._unfit(event.value, len(told.things), error)
-            told.clear()
+                self._drop_unencodable(event.value, len(batch.items), error)
+            batch.clear()
         return groups
 
-    def _unfit(self, call: str, lines: int, error: Exception) -> None:
-        """A value of the wrong type is a bug, which must not fail the request that happens to end the frame."""
+    def _drop_unencodable(self, call: str, lines: int, error: Exception) -> None:
+        """Logs events that can't be encoded, and counts them as missing. A value of the wrong type is a bug, which must
+        not fail the request that happens to end the frame."""
         _log.error("journal_call_unfit", call=call, reason=str(error))
         self.miss(lines)
 
 
 def _indexed(queues: Sequence[Queue]) -> tuple[list[Place], list[int]]:
-    """The different queues, and the index of each given one among them."""
+    """Returns the different queues, and the index of each given one among them."""
     places: list[Place] = []
     known: dict[int, int] = {}
     indexes, last = [], None

@@ -45,29 +45,30 @@ GOODBYE = marshal.dumps(None, _FORMAT)
 
 
 class Report(NamedTuple):
-    """What happened to the events that the recorder has been given since the last report."""
+    """Tells the server what happened to the events that the recorder has been given since the last report."""
 
     lines: int
     """Number of events done: written or lost."""
     lost: int
     notes: list[Note]
     trouble: str = ""
-    """Why nothing can be written now; "" = it can."""
+    """Why nothing can be written now, or "" if all is well."""
 
 
 def encode_frame(missing: int, pack: Pack) -> bytes:
-    """Raises ValueError for values that marshal can't write."""
+    """Encodes a pack for the recorder, with the number of events that are missing before it. Raises ValueError for
+    values that marshal can't write."""
     return marshal.dumps((missing, pack), _FORMAT)
 
 
 def unpack(data: bytes) -> tuple[int, Pack]:
-    """How many events are missing before the calls of a frame, and the calls."""
+    """Returns how many events are missing before the calls of a frame, and the calls."""
     missing, pack = marshal.loads(data)
     return missing, pack
 
 
 def count_events(pack: Pack) -> int:
-    """Number of events in the pack."""
+    """Returns the number of events in the pack."""
     return sum(events for events, _, _ in pack[2].values())
 
 
@@ -83,7 +84,7 @@ _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Line)
 
 
 def to_columns(names: Iterable[str], rows: Iterable[Sequence[Any]]) -> Fields:
-    """Rows, at least one, as columns. Raises ValueError unless each has a value for each name."""
+    """Returns rows, at least one, as columns. Raises ValueError unless each has a value for each name."""
     return dict(zip(names, zip(*rows, strict=True), strict=True))
 
 
@@ -100,8 +101,8 @@ def shortened(columns: Fields) -> Fields:
 
 
 def encode_members(columns: Fields) -> bytes:
-    """`"name":[…],"name":[…]`; empty without columns. What is not valid Unicode becomes question marks. Raises
-    TypeError for a value that JSON does not have."""
+    """Encodes columns as the members of a JSON object: `"name":[…],"name":[…]`; empty without columns. What is not
+    valid Unicode becomes question marks. Raises TypeError for a value that JSON does not have."""
     try:
         text = msgspec.json.encode(columns)
     except UnicodeEncodeError:

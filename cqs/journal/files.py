@@ -46,7 +46,7 @@ _LEVEL = 1
 
 @dataclass(frozen=True, slots=True)
 class JournalFile:
-    """One file of the directory, as it was when listed."""
+    """Describes one file of the directory, as it was when listed."""
 
     path: Path
     node: str
@@ -64,19 +64,20 @@ class JournalFile:
 
 
 def build_name(node: str, incarnation: str, started_ms: int, file: int) -> str:
-    """The name of a file being written. `started_ms`, the start of the incarnation, is written in full: names sort by
-    it."""
+    """Returns the name of a file being written. `started_ms`, the start of the incarnation, is written in full: names
+    sort by it."""
     start = datetime.fromtimestamp(started_ms // 1_000, UTC).strftime("%Y%m%dT%H%M%S")
     return f"{node}.{start}{started_ms % 1_000:03}.{incarnation}.{file:06}.jsonl.open"
 
 
 def node_name(text: str) -> str:
-    """The node id, made safe for a file name that is not hidden. A long one keeps its end, in which workers differ."""
+    """Returns the node id, made safe for a file name that is not hidden. A long one keeps its end, in which workers
+    differ."""
     return re.sub(r"[^A-Za-z0-9._-]", "-", text)[-64:].lstrip("._") or "node"
 
 
 def find_files(folder: Path) -> list[JournalFile]:
-    """All journal files, oldest first; [] without a directory. Raises OSError."""
+    """Returns all journal files, oldest first; [] without a directory. Raises OSError."""
     found: list[JournalFile] = []
     if not folder.is_dir():
         return found
@@ -105,7 +106,7 @@ def find_files(folder: Path) -> list[JournalFile]:
 
 
 def find_predecessor(folder: Path, node: str, incarnation: str) -> str:
-    """The node's most recent other incarnation with files in the directory; "" without one. Raises OSError."""
+    """Returns the node's most recent other incarnation with files in the directory; "" without one. Raises OSError."""
     others = [file for file in find_files(folder) if file.node == node and file.incarnation != incarnation]
     return others[-1].incarnation if others else ""
 
@@ -139,7 +140,7 @@ def delete(path: Path) -> None:
 
 
 def is_uploaded(path: Path) -> bool:
-    """Whether the finished file is in the archive."""
+    """Returns whether the finished file is in the archive."""
     return _mark_of(path).exists()
 
 
@@ -176,14 +177,14 @@ def _finish(path: Path) -> bool:
 
 
 def _compress(source: BinaryIO, target: Path) -> None:
-    """Durable and complete, or not at all: a file that did not fit on a full disk is removed."""
+    """Writes the gzip file durably and completely, or not at all: a file that did not fit on a full disk is removed."""
     part = target.with_suffix(".gz.part")
     try:
         with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as raw:
             with _GzipFile(filename="", mode="wb", compresslevel=_LEVEL, fileobj=raw, mtime=0) as packed:
                 shutil.copyfileobj(source, packed, _COPY_BYTES)
             raw.flush()
-            _let_the_same_read(raw.fileno(), os.fstat(source.fileno()))
+            _copy_permissions(raw.fileno(), os.fstat(source.fileno()))
             system.sync(raw.fileno())
         part.rename(target)
     except OSError:
@@ -191,7 +192,7 @@ def _compress(source: BinaryIO, target: Path) -> None:
         raise
 
 
-def _let_the_same_read(fd: int, source: os.stat_result) -> None:
+def _copy_permissions(fd: int, source: os.stat_result) -> None:
     """Gives the file the owner and the mode of the other one, which may be another user's when `cqs journal prune`
     finishes it."""
     with contextlib.suppress(PermissionError):

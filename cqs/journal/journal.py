@@ -37,7 +37,8 @@ _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_
 
 
 class Journal:
-    """A `cqs.events.EventListener`, for the event loop's thread."""
+    """Records what happens to each message, for audits and replays. It is a `cqs.events.EventListener` that buffers
+    events for the recorder's process, and belongs to the event loop's thread."""
 
     def __init__(self, rules: JournalOptions, clock: Clock) -> None:
         self._now_ms = clock.now_ms
@@ -51,17 +52,17 @@ class Journal:
         self._used: dict[int, Queue] = {}
         self.on_beat: Callable[[list[Queue]], None] = lambda _: None
         """Called before each sign of life and at the end, with the queues that have got messages since."""
-        self._nothing: dict[int, tuple[Queue, int, int]] = {}
+        self._empty_receives: dict[int, tuple[Queue, int, int]] = {}
         """By uid: the queue, the number of empty receives, and the time of the last one."""
-        self._nothing_since_ms = 0
+        self._empty_since_ms = 0
         self.consumers = ConsumerCounter(clock) if rules.sample_every == 1 else None
         self._consumers_since_ms = 0
         self.buffer = Buffer(rules.buffer_bytes_max, clock)
-        told = self.buffer.told
-        self._sent, self._deleted = told[EventName.SENT], told[EventName.DELETED]
-        self._received, self._from_store = told[EventName.RECEIVED], told[EventName.FROM_STORE]
-        self._published = told[EventName.PUBLISHED]
-        self._beaten_ms = clock.now_ms()
+        batches = self.buffer.batches
+        self._sent, self._deleted = batches[EventName.SENT], batches[EventName.DELETED]
+        self._received, self._from_store = batches[EventName.RECEIVED], batches[EventName.FROM_STORE]
+        self._published = batches[EventName.PUBLISHED]
+        self._last_beat_ms = clock.now_ms()
         self.recorder = RecorderProcess(rules, self.buffer, self.beat)
 
     @property
@@ -71,7 +72,7 @@ class Journal:
 
     @property
     def trouble(self) -> str:
-        """Why no event can be written now, as a sentence; "" = they are written."""
+        """Why no event can be written now, as a sentence, or "" if they are written."""
         reason = self.recorder.trouble
         return (
             f"The event journal can't be written to {self._folder}: {reason}. Events are missing in it."
@@ -80,12 +81,12 @@ class Journal:
         )
 
     async def open(self) -> None:
-        """Returns when the recorder has begun its first file. Raises CannotStart."""
+        """Starts the recorder, and waits until it has begun its first file. Raises CannotStart."""
         await self.recorder.open()
 
     async def close(self) -> None:
-        """Returns when everything reported is written, with a closing line. Idempotent; never raises."""
-        self._tell_workload()
+        """Stops the recorder, once it has written everything reported and a closing line. Idempotent; never raises."""
+        self._record_workload()
         self.tell_nothing()
         await self.recorder.close()
 
@@ -114,12 +115,12 @@ class Journal:
 
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
-        if self._nothing and now_ms - self._nothing_since_ms >= NOTHING_MS:
+        if self._empty_receives and now_ms - self._empty_since_ms >= NOTHING_MS:
             self.tell_nothing()
-        if not self._nothing:
-            self._nothing_since_ms = now_ms
-        _, count, _ = self._nothing.get(queue.uid, (queue, 0, 0))
-        self._nothing[queue.uid] = (queue, count + 1, now_ms)
+        if not self._empty_receives:
+            self._empty_since_ms = now_ms
+        _, count, _ = self._empty_receives.get(queue.uid, (queue, 0, 0))
+        self._empty_receives[queue.uid] = (queue, count + 1, now_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
         self.buffer.put(EventName.GIVEN_BACK, queue, self._sampled(received))
@@ -132,8 +133,8 @@ class Journal:
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         if self._is_chosen(receipt.address):
-            told = (receipt.address, receipt.receive_number, receipt.received_ms, until_ms)
-            self.buffer.put(EventName.HIDDEN, queue, [told])
+            fields = (receipt.address, receipt.receive_number, receipt.received_ms, until_ms)
+            self.buffer.put(EventName.HIDDEN, queue, [fields])
 
     def revealed(self, queue: Queue, count: int) -> None:
         self.buffer.put(EventName.REVEALED, queue, [count])
@@ -183,11 +184,11 @@ class Journal:
             self._published.add(queue, [(address, *fields)], "")
 
     def oldest(self, queue: Queue, oldest_ms: int) -> None:
-        """The store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
+        """Records that the store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
         self.buffer.put(EventName.ALIVE, queue, [Alive(oldest_ms)])
 
     def oldest_of_all(self, oldest_ms: int) -> None:
-        """The store holds no message of any queue from before that time."""
+        """Records that the store holds no message of any queue from before that time."""
         self.oldest(_NO_QUEUE, oldest_ms)
 
     def tell_runs(self, runs: Sequence[Run]) -> None:
@@ -206,7 +207,8 @@ class Journal:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(0, self.run, runs)])
 
     def tell_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
-        """So many messages came in one call. Their sends can't show that, since concurrent calls are joined."""
+        """Records that `size` messages came in one call. Their sends can't show that, since concurrent calls are
+        joined."""
         if self._sample_every == 1:
             self.buffer.put(
                 EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size, batch_ids=all_ids)]
@@ -218,17 +220,17 @@ class Journal:
     def tell_calls(self, counts: Sequence[CallCounts]) -> None:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(calls=encode(counts).decode())])
 
-    def _tell_consumers(self) -> None:
+    def _record_consumers(self) -> None:
         self._consumers_since_ms, calls = self._now_ms(), self.consumers.take() if self.consumers else ()
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(consumers=encode(one).decode()) for one in calls])
 
-    def _tell_workload(self) -> None:
-        self._tell_consumers()
+    def _record_workload(self) -> None:
+        self._record_consumers()
         used, self._used = self._used, {}
         self.on_beat(list(used.values()))
 
     def take_arrivals(self) -> dict[int, int]:
-        """By the uid of each queue that may have got messages since the last call: an address that none is below."""
+        """Returns, by uid, a lower bound of the addresses that each queue may have got since the last call."""
         arrivals, self._arrivals = self._arrivals, {}
         return arrivals
 
@@ -241,17 +243,17 @@ class Journal:
         """When due, writes that this node is alive, after everything reported before."""
         now_ms = self._now_ms()
         if not 0 <= now_ms - self._consumers_since_ms < NOTHING_MS:
-            self._tell_consumers()
-        if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
-            self._beaten_ms = now_ms
-            self._tell_workload()
+            self._record_consumers()
+        if not 0 <= now_ms - self._last_beat_ms < BEAT_MS:
+            self._last_beat_ms = now_ms
+            self._record_workload()
             self._put_alive()
 
     def tell_nothing(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""
-        for queue, count, last_ms in self._nothing.values():
+        for queue, count, last_ms in self._empty_receives.values():
             self.buffer.put(EventName.RECEIVED_NOTHING, queue, [(count, last_ms)])
-        self._nothing.clear()
+        self._empty_receives.clear()
 
     def _chosen(self, addresses: Sequence[int]) -> Sequence[int]:
         if self._sample_every == 1:

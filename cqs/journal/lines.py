@@ -36,7 +36,7 @@ Call = tuple[int, int, int, Place, Any]
 
 
 def of_calls(event: str, calls: Sequence[Call]) -> Fields:
-    """Number, time, queue and shared values of each event."""
+    """Returns columns with the number, time, queue and shared values of each event."""
     firsts, sizes, at_ms, queues, common = zip(*calls, strict=True)
     where = _named(PLACE, queues)
     columns = shortened({"at_ms": at_ms} | where | _of_common(event, common, firsts))
@@ -48,7 +48,7 @@ def of_calls(event: str, calls: Sequence[Call]) -> Fields:
 
 
 def of_raw(fields: Fields) -> Iterator[bytes]:
-    """The raw fields as members of a JSON object."""
+    """Yields the raw fields as members of a JSON object."""
     for name in ("address", "to_address"):
         if name in fields:
             yield b'"%b":["%b"]' % (name.encode(), joined_texts(fields[name], '","').encode())
@@ -72,22 +72,22 @@ def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fiel
 
 
 def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Fields:
-    """Rows as columns; equal rows as one."""
+    """Returns rows as columns; equal rows as one."""
     if rows.count(rows[0]) == len(rows):
         rows = rows[:1]
     return to_columns(names, rows)
 
 
-def _of_attributes(told: Sequence[dict[str, bytes]]) -> Fields:
+def _of_attributes(attributes_by_event: Sequence[dict[str, bytes]]) -> Fields:
     return {
-        "run": [_text_of(one.get(RUN_ATTRIBUTE, b"")) for one in told],
-        "sender": [_text_of(one.get(SENDER_ATTRIBUTE, b"")) for one in told],
-        "index": [_index_of(one.get(INDEX_ATTRIBUTE, b"")) for one in told],
+        "run": [_text_of(one.get(RUN_ATTRIBUTE, b"")) for one in attributes_by_event],
+        "sender": [_text_of(one.get(SENDER_ATTRIBUTE, b"")) for one in attributes_by_event],
+        "index": [_index_of(one.get(INDEX_ATTRIBUTE, b"")) for one in attributes_by_event],
     }
 
 
 def _text_of(value: bytes) -> str:
-    """Without the beginning of a character that was cut at STATED_MAX."""
+    """Decodes an attribute's value, without the beginning of a character that was cut at STATED_MAX."""
     is_whole = len(value) < STATED_MAX
     return utf_8_decode(value, "replace", is_whole)[0]
 
@@ -98,7 +98,7 @@ def _index_of(value: bytes) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Encoded:
-    """Lines of text ready to be written, each with its newline."""
+    """Holds lines of text ready to be written, each with its newline."""
 
     block: bytes
     checksum: int
@@ -107,7 +107,8 @@ class Encoded:
 
 
 class Numberer:
-    """Assigns an incarnation's numbers. `number` is the last one assigned, and may be reset when a write failed."""
+    """Numbers the events of one incarnation, which is one run of a recorder, and encodes them as lines. `number` is the
+    last one assigned, and may be reset when a write failed."""
 
     def __init__(self, node: str, incarnation: str, sample_every: int = 1, has_digests: bool = True) -> None:
         self._has_digests = has_digests
@@ -118,7 +119,7 @@ class Numberer:
         self._head = f'{{"v":{VERSION},"node":"{node}","incarnation":"{incarnation}","event":"'
 
     def encode(self, pack: Pack) -> Encoded:
-        """A line for each kind of event in the pack."""
+        """Numbers the events, and encodes a line for each kind of event in the pack."""
         queues, calls, groups = pack
         by_kind: dict[str, list[Call]] = {event: [] for event in groups}
         for event, size, at_ms, index, common in zip(*(calls[at::CALL] for at in range(CALL)), strict=True):
@@ -136,7 +137,7 @@ class Numberer:
         return _encoded(lines, {event: events for event, (events, _, _) in groups.items()})
 
     def one(self, event: EventName, at_ms: int, **fields: Any) -> Encoded:
-        """A line about the journal itself."""
+        """Numbers and encodes a line about the journal itself."""
         self.number += 1
         line = Line(
             v=VERSION,
@@ -151,7 +152,7 @@ class Numberer:
 
 
 def encode_line(line: Line) -> bytes:
-    """One event as a line of text, without its newline."""
+    """Encodes one event as a line of text, without its newline."""
     fields = msgspec.to_builtins(line)
     return msgspec.json.encode({name: [value] if name in COLUMNS else value for name, value in fields.items()})
 

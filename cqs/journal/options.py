@@ -9,7 +9,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class JournalOptions:
-    """How much is written, where, and how much is kept."""
+    """Says which events the journal records, where it writes them, and how much it keeps."""
 
     folder: Path
     node: str
@@ -25,11 +25,11 @@ class JournalOptions:
     """An audit waits for the files, so the recorder must not wait for an idle core."""
 
     def packed(self) -> str:
-        """As text, for the recorder's command line."""
+        """Returns the options as text, for the recorder's command line."""
         return json.dumps(asdict(self) | {"folder": str(self.folder)})
 
     @staticmethod
     def unpacked(text: str) -> JournalOptions:
-        """The inverse of `packed`."""
+        """Parses the text that `packed` has made."""
         fields = json.loads(text)
         return JournalOptions(**fields | {"folder": Path(fields["folder"])})

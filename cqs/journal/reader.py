@@ -19,19 +19,21 @@ _PIECE_BYTES = 8_192
 
 
 class Text(NamedTuple):
-    """What can be read of a file. `damage`: why the rest can't; "" if there is no rest."""
+    """Holds the readable part of a journal file. `damage` says why the rest can't be read, and is "" if there is no
+    rest."""
 
     raw: bytes
     damage: str = ""
 
     def refuse_damaged(self) -> None:
-        """Raises CannotStart."""
+        """Raises CannotStart if a part of the file could not be read."""
         if self.damage:
             raise CannotStart(self.damage)
 
 
 def text_of_file(file: JournalFile, offset: int) -> Text:
-    """The text from `offset` on of a file, which may have been compressed since it was listed; empty if it is gone."""
+    """Reads a file from `offset` on, even if it was compressed since it was listed. The text is empty if the file is
+    gone."""
     if not file.is_finished:
         with suppress(FileNotFoundError), file.path.open("rb") as source:
             source.seek(offset)
@@ -42,7 +44,8 @@ def text_of_file(file: JournalFile, offset: int) -> Text:
 
 
 def _unpacked(path: Path, offset: int) -> Text:
-    """The text from `offset` on of a finished file. Some kilobytes before damaged data may be lost with it."""
+    """Decompresses a finished file, and returns its text from `offset` on. Some kilobytes before damaged data may be
+    lost with it."""
     pieces: list[bytes] = []
     damage = ""
     try:
@@ -67,8 +70,8 @@ _decode = msgspec.json.Decoder(msgspec.defstruct("_Block", map(_field_of, _FIELD
 
 
 def decode_events(text: bytes) -> list[Line]:
-    """The events of a line of text, in order of their numbers. Raises msgspec.DecodeError for anything else, or a line
-    of another version."""
+    """Returns the events of a line of text, in order of their numbers. Raises msgspec.DecodeError for anything else, or
+    a line of another version."""
     try:
         block = _decode(text)
     except UnicodeDecodeError as error:

@@ -29,7 +29,8 @@ def leave_unended(rules: JournalOptions, clock: Clock, rng: random.Random) -> No
 
 
 class Recorder:
-    """One incarnation. Frames in, files out."""
+    """Writes the server's frames to journal files, and rotates and prunes those. Each recorder is one incarnation, with
+    an id and event numbers of its own."""
 
     def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         self._rules = rules
@@ -87,7 +88,7 @@ class Recorder:
         self._writer.abandon()
 
     def report(self) -> Report:
-        """What happened since the last report, and why nothing can be written now."""
+        """Returns what happened since the last report, and why nothing can be written now."""
         report = Report(self._lines, self._lost, self._notes, self._reason)
         self._lines = self._lost = 0
         self._notes = []
@@ -106,7 +107,7 @@ class Recorder:
             self._writer.open()
             mark = self._numberer.number
             if self._unreported:
-                self._tell_missing()
+                self._record_missing()
                 mark = self._numberer.number
             if lines:
                 self._writer.write(self._numberer.encode(pack))
@@ -115,13 +116,14 @@ class Recorder:
             self._numberer.number = mark
             self._fail(_reason_of(error), lines)
 
-    def _tell_missing(self) -> None:
+    def _record_missing(self) -> None:
         self._writer.write(self._numberer.one(EventName.DROPPED_EVENTS, self._clock.now_ms(), count=self._unreported))
         self._note("warning", "journal_events_dropped", count=self._unreported)
         self._unreported = 0
 
     def _fail(self, reason: str, lines: int) -> None:
-        """Logged once per reason until a write succeeds again."""
+        """Abandons the file after a failed write, and counts its lost events. Each reason is logged once until a write
+        succeeds again."""
         self._failed_ms = self._clock.now_ms()
         self._miss(lines)
         self._writer.abandon()

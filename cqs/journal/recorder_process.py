@@ -32,18 +32,19 @@ _log = structlog.get_logger("cqs.journal")
 
 
 class RecorderProcess:
-    """Sends the buffer's contents every FLUSH_S, or when a frame is full. Belongs to one event loop."""
+    """Keeps the recorder's process running, and sends it the buffer's contents every FLUSH_S, or when a frame is full.
+    Belongs to one event loop."""
 
-    def __init__(self, rules: JournalOptions, buffer: Buffer, ticked: Callable[[], None]) -> None:
-        """`ticked` is called every FLUSH_S, before the buffer's contents are sent."""
+    def __init__(self, rules: JournalOptions, buffer: Buffer, on_tick: Callable[[], None]) -> None:
+        """`on_tick` is called every FLUSH_S, before the buffer's contents are sent."""
         self._rules = rules
-        self._ticked = ticked
+        self._on_tick = on_tick
         self._buffer = buffer
         self._child: Child | None = None
         self.unreported = 0
         """Lines that were sent to the recorder and not reported by it yet."""
         self.trouble = ""
-        """Why nothing can be written now; "" = it can."""
+        """Why nothing can be written now, or "" if all is well."""
         self._started_s = 0.0
         self._opening: asyncio.Future[str] | None = None
         self._ending: asyncio.Future[None] | None = None
@@ -53,11 +54,11 @@ class RecorderProcess:
 
     @property
     def pid(self) -> int | None:
-        """None when there is no process."""
+        """The recorder's process id, or None while there is no process."""
         return None if self._child is None else self._child.pid
 
     async def open(self) -> None:
-        """Returns when the first file has begun. Raises CannotStart."""
+        """Starts the process, and returns when the first file has begun. Raises CannotStart."""
         self._loop = asyncio.get_running_loop()
         self._opening = self._loop.create_future()
         self._start()
@@ -66,11 +67,12 @@ class RecorderProcess:
         if trouble:
             await self.close()
             raise CannotStart(f"The journal can't be written to {self._rules.folder}: {trouble}.")
-        self._buffer.is_ready = self._hand_over
+        self._buffer.is_ready = self._flush
         self._tick()
 
     async def close(self) -> None:
-        """Returns when everything is written and the process has ended. Idempotent; never raises."""
+        """Flushes the buffer, and returns when everything is written and the process has ended. Idempotent; never
+        raises."""
         self._buffer.is_ready = lambda: None
         if self._timer is not None:
             self._timer.cancel()
@@ -81,7 +83,7 @@ class RecorderProcess:
             return
         self._ending = self._loop.create_future()
         self._child.hurry()
-        self._hand_over()
+        self._flush()
         try:
             await with_timeout(STOP_S_MAX, asyncio.shield(self._ending))
         except TimeoutError:
@@ -95,9 +97,9 @@ class RecorderProcess:
             self._child = Child(
                 "cqs.journal.recording",
                 [self._rules.packed()],
-                heard=self._heard,
-                ended=self._ended,
-                drained=self._hand_over,
+                heard=self._on_report,
+                ended=self._on_exit,
+                drained=self._flush,
             )
         except OSError as error:
             self.trouble = f"its process can't be started ({error.strerror})"
@@ -107,10 +109,10 @@ class RecorderProcess:
         self._timer = self._loop.call_later(FLUSH_S, self._tick)
         if self._child is None and self._loop.time() - self._started_s >= RESTART_S:
             self._start()
-        self._ticked()
-        self._hand_over()
+        self._on_tick()
+        self._flush()
 
-    def _hand_over(self) -> None:
+    def _flush(self) -> None:
         """Sends as much as the socket takes: at most one frame waits outside the buffer, and so beyond its limit."""
         child = self._child
         if child is None or self._is_goodbye_said:
@@ -125,7 +127,7 @@ class RecorderProcess:
             self._is_goodbye_said = True
             child.send(GOODBYE)
 
-    def _heard(self, data: bytes) -> None:
+    def _on_report(self, data: bytes) -> None:
         report = unpack_report(data)
         self.unreported -= report.lines
         self._buffer.dropped += report.lost
@@ -135,7 +137,7 @@ class RecorderProcess:
         if self._opening is not None and not self._opening.done():
             self._opening.set_result(report.trouble)
 
-    def _ended(self, code: int) -> None:
+    def _on_exit(self, code: int) -> None:
         self._child = None
         missing, self.unreported = self.unreported, 0
         self._buffer.miss(missing)

@@ -37,7 +37,7 @@ _GARBAGE_AFTER = 50_000
 
 
 def serve(link: socket.socket, recorder: Recorder) -> None:
-    """Serves until the other end closes or says goodbye."""
+    """Records the frames that arrive, and reports on each, until the other end closes or says goodbye."""
     _report(link, recorder, _begin(recorder))
     for frame in _frames(link):
         if frame == GOODBYE:
@@ -62,7 +62,7 @@ def _begin(recorder: Recorder) -> str:
 
 
 def _frames(link: socket.socket) -> Iterator[bytes | None]:
-    """Frames as they arrive; None when none has arrived for a while."""
+    """Yields frames as they arrive; None when none has arrived for a while."""
     held = bytearray()
     while True:
         if not select.select([link], [], [], _TICK_S)[0]:
@@ -79,7 +79,7 @@ def _frames(link: socket.socket) -> Iterator[bytes | None]:
 
 
 def _report(link: socket.socket, recorder: Recorder, trouble: str = "") -> None:
-    """The server may be gone: what it sent is written anyway."""
+    """Sends the recorder's report to the server. The server may be gone: what it sent is written anyway."""
     report = recorder.report()
     with suppress(ConnectionError):
         link.sendall(framed(pack_report(report._replace(trouble=trouble or report.trouble))))

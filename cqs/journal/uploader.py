@@ -27,7 +27,8 @@ _log = structlog.get_logger("cqs.journal")
 
 
 class Uploader:
-    """Keeps the process running within `async with`, whose end waits for the last files. Belongs to one event loop."""
+    """Keeps the process that uploads journal files running within `async with`, whose end waits for the last files.
+    Belongs to one event loop."""
 
     def __init__(self, folder: Path, url: str, clock: Clock) -> None:
         self._folder = folder
@@ -46,7 +47,7 @@ class Uploader:
 
     @property
     def trouble(self) -> str:
-        """Why files wait, as sentences; "" = they don't."""
+        """Why files wait, as sentences, or "" if they don't."""
         reason = self.backlog.failure or ("the storage is slow" if self.lag_s > LATE_S else "")
         return reason and (
             f"The event journal can't be uploaded to {self._url}: {reason}. Files wait on disk, within journal_max."
@@ -71,7 +72,7 @@ class Uploader:
             _log.error("journal_not_uploaded", folder=str(self._folder), bytes=self.backlog.size, reason=reason)
 
     async def _keep_running(self) -> bool:
-        """Returns after the stop, whether everything was uploaded."""
+        """Restarts the process whenever it ends. After the stop, returns whether everything was uploaded."""
         while True:
             failure = await self._run_process()
             if self._is_stopping:
@@ -80,7 +81,7 @@ class Uploader:
             await asyncio.sleep(RESTART_S)
 
     async def _run_process(self) -> str:
-        """Returns how it failed, or ""."""
+        """Runs the process once, to its end. Returns how it failed, or ""."""
         ended: asyncio.Queue[int] = asyncio.Queue()
         try:
             self._child = child = Child(

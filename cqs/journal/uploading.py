@@ -35,7 +35,8 @@ _LAST_POLL_S = 0.5
 
 
 class Backlog(NamedTuple):
-    """The files that wait: their bytes, when the oldest was finished (0 without one), and why an upload failed."""
+    """Describes the files that wait for their upload: their bytes, when the oldest was finished (0 without one), and
+    why an upload failed."""
 
     size: int = 0
     oldest_ms: int = 0
@@ -70,7 +71,8 @@ def upload_pending(folder: Path, archive: Archive, clock: Clock, failure: str = 
 
 
 def _upload(path: Path, archive: Archive, clock: Clock) -> bool:
-    """Returns False if another process is uploading the file."""
+    """Uploads a file and marks it, unless that is done or the file is gone. Returns False if another process is
+    uploading the file."""
     try:
         source = path.open("rb")
     except FileNotFoundError:
@@ -85,7 +87,8 @@ def _upload(path: Path, archive: Archive, clock: Clock) -> bool:
 
 
 def serve(link: socket.socket, folder: Path, archive: Archive, clock: Clock) -> None:
-    """Returns when the server has stopped and nothing waits."""
+    """Uploads files as they are finished, and reports the backlog. Returns when the server has stopped and nothing
+    waits."""
     stopping = threading.Event()
     threading.Thread(target=_wait_for_stop, args=(link, stopping), daemon=True).start()
     backlog = Backlog()

@@ -1,5 +1,5 @@
-"""One incarnation's files, one after the other. Belongs to the recorder. Raises OSError and stays usable: what a failed
-write left in the file is cut off, so that a line is complete or absent."""
+"""Writes one incarnation's files, one after the other. Belongs to the recorder. Raises OSError and stays usable: what a
+failed write left in the file is cut off, so that a line is complete or absent."""
 
 from __future__ import annotations
 
@@ -121,7 +121,8 @@ class Writer:
 
 
 def _created(path: Path) -> int:
-    """A new file, locked. Another process may lock it in its first moment, take it for a leftover, and delete it."""
+    """Creates and locks a new file, and returns its descriptor. Another process may lock it in its first moment, take
+    it for a leftover, and delete it."""
     while True:
         fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o640)
         wait_for_lock(fd)
