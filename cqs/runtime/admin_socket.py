@@ -41,8 +41,8 @@ _log = structlog.get_logger("cqs.identities")
 
 
 class Call(msgspec.Struct, frozen=True):
-    """An action of `cqs.api.actions.identities`, with its members by their wire names. `who` is the system user.
-    `sample`: anything that the command's first master key has encrypted, if it was given one."""
+    """Asks for an action of `cqs.api.actions.identities`, with its members by their wire names. `who` is the system
+    user. `sample` is anything that the command's first master key has encrypted, if it was given one."""
 
     who: str
     action: str
@@ -51,7 +51,8 @@ class Call(msgspec.Struct, frozen=True):
 
 
 async def perform(accounts: Accounts, change_log: ChangeLog, resources: Resources, call: Call) -> dict[str, Any]:
-    """The members of the result. Raises what the action raises."""
+    """Runs an action as an administrator, records it in the change log, and returns the members of its result. Raises
+    what the action raises."""
     act = _ACTS.get(call.action)
     if act is None:
         raise UnsupportedOperation(f"The running server does not know {call.action}: restart it with this version.")
@@ -69,7 +70,7 @@ async def perform(accounts: Accounts, change_log: ChangeLog, resources: Resource
 
 @asynccontextmanager
 async def listen(folder: Path, accounts: Accounts, change_log: ChangeLog, resources: Resources) -> AsyncIterator[None]:
-    """Answers in the folder, whose lock this process must hold. Where no socket can be made, logs that."""
+    """Serves the socket in the folder, whose lock this process must hold. Where no socket can be made, logs that."""
     path, server = folder / SOCKET_NAME, None
     try:
         server = await asyncio.start_unix_server(partial(_answer, accounts, change_log, resources), sock=_bind(path))
@@ -85,7 +86,8 @@ async def listen(folder: Path, accounts: Accounts, change_log: ChangeLog, resour
 
 
 def ask(folder: Path, call: Call) -> dict[str, Any] | None:
-    """As `perform`, in the server that holds the folder; None if none listens there. Also raises OutcomeUnknown."""
+    """Has the server that holds the folder `perform` the call. Returns None if none listens there. Also raises
+    OutcomeUnknown."""
     with socket.socket(socket.AF_UNIX) as link:
         link.settimeout(ANSWER_S_MAX)
         try:
@@ -105,7 +107,8 @@ def ask(folder: Path, call: Call) -> dict[str, Any] | None:
 
 
 def _bind(path: Path) -> socket.socket:
-    """Nobody can connect before it listens, so it is private from the start."""
+    """Binds a Unix socket that only its owner may use. Nobody can connect before it listens, so it is private from the
+    start."""
     opened = socket.socket(socket.AF_UNIX)
     try:
         path.unlink(missing_ok=True)
@@ -120,7 +123,7 @@ def _bind(path: Path) -> socket.socket:
 
 @contextmanager
 def _shorten(path: Path) -> Iterator[str]:
-    """An address for the socket: its path, or one through a temporary link if that is too long."""
+    """Yields an address for the socket: its path, or one through a temporary link if that is too long."""
     if len(os.fsencode(path)) <= system.SOCKET_PATH_BYTES_MAX:
         yield str(path)
         return

@@ -77,10 +77,11 @@ _DEFAULT = _Entry("data_dir", lambda config: True, "cqs.store.sqlite.backend", "
 
 
 class CacheServers:
-    """The cache, and everything that must be started and stopped with it."""
+    """Holds the cache, and everything that must be started and stopped with it."""
 
     def __init__(self, config: Config, clock: Clock, rng: random.Random) -> None:
-        """Call in the event loop. Starts a private Redis if configured. Raises ConfigError, CannotStart."""
+        """Builds the cache; call it in the event loop. Starts a private Redis if configured. Raises ConfigError,
+        CannotStart."""
         wanted = config.backends
         self.spawned = PrivateRedis().watched() if _SPAWN in wanted.redis else None
         self.is_redis = bool(wanted.redis)
@@ -97,8 +98,9 @@ class CacheServers:
         )
 
     async def start(self, store: Store) -> None:
-        """Connects. An unreachable server is retried in the background; its queues are served from the store
-        meanwhile. Raises CannotStart if a server's settings rule it out, and its queues can't move to another."""
+        """Connects to the Redis servers, if there are any. An unreachable server is retried in the background; its
+        queues are served from the store meanwhile. Raises CannotStart if a server's settings rule it out, and its
+        queues can't move to another."""
         if self.router is None:
             return
         from cqs.cache.redis.health import is_misconfigured
@@ -115,15 +117,15 @@ class CacheServers:
                 _log.warning("redis_not_in_order", server=server, problem=problem)
 
     def in_trouble(self) -> int:
-        """How many Redis servers can't serve their queues, or only in part."""
+        """Returns how many Redis servers can't serve their queues, or only in part."""
         return self.router.count_troubled() if self.router is not None else 0
 
     async def reports(self) -> dict[str, ServerReport]:
-        """The status of each Redis server, by its address."""
+        """Returns the status of each Redis server, by its address."""
         return await self.router.read_reports() if self.router is not None else {}
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Closes the connections, and stops a private Redis. Idempotent."""
         if self.router is not None:
             await self.router.close()
         if self.spawned is not None:
@@ -131,12 +133,12 @@ class CacheServers:
 
 
 def start_private_redis(config: Config) -> PrivateRedis | None:
-    """The private Redis, started, if configured. For the parent of workers. Raises CannotStart."""
+    """Starts a private Redis for the parent of workers, if one is configured. Raises CannotStart."""
     return PrivateRedis() if _SPAWN in config.backends.redis else None
 
 
 def resolve_private_redis(loaded: Loaded[Config], spawned: PrivateRedis | None) -> Loaded[Config]:
-    """The settings with the address of the running private Redis in place of "spawn"."""
+    """Returns the settings with the address of the running private Redis in place of "spawn"."""
     wanted = replace(loaded.config.backends, redis=tuple(_resolve_urls(loaded.config.backends, spawned)))
     return replace(loaded, config=replace(loaded.config, backends=wanted))
 
@@ -154,7 +156,8 @@ def find_backend(config: Config) -> type[Backend]:
 
 
 def build_backend(config: Config, clock: Clock) -> Backend:
-    """Raises as `find_backend`, and ConfigError."""
+    """Builds the backend of the store that the settings choose, without opening it. Raises as `find_backend`, and
+    ConfigError."""
     first, *others = [one.setting for one in _STORES if one.is_given(config)] or [""]
     if others:
         what = "keeps messages in memory" if config.storage.is_in_memory else "stores the messages"
@@ -166,14 +169,14 @@ def build_backend(config: Config, clock: Clock) -> Backend:
 
 
 def describe_node(config: Config) -> tuple[str, str]:
-    """The name and the URL by which other servers know this one."""
+    """Returns the name and the URL by which other servers know this one."""
     listening, clustering = config.listening, config.clustering
     name = clustering.node_name or f"{socket.gethostname()}:{listening.port or os.getpid()}"
     return name, clustering.node_url or listening.public_url or advertised_url(listening)
 
 
 def cluster_of(config: Config, backend: Backend, cache: CacheServers, clock: Clock, rng: random.Random) -> Cluster:
-    """This node and its peers, which share its store; a node with its own store is alone."""
+    """Builds the cluster of this node and its peers, which share its store; a node with its own store is alone."""
     peers = backend.find_peers()
     if peers is None:
         return build_standalone(clock, cache.router, backend.election)
@@ -206,7 +209,8 @@ def _resolve_urls(wanted: Backends, spawned: PrivateRedis | None) -> list[str]:
 def build_connector(
     wanted: Backends, spawned: PrivateRedis | None, rng: random.Random, *, is_open: bool = False
 ) -> RedisConnector:
-    """Raises CannotStart if the client is not installed, ConfigError."""
+    """Builds what connects to the Redis servers, with their passwords and certificates. Raises CannotStart if the
+    client is not installed, ConfigError."""
     check_client()
     from cqs.cache.redis.connector import RedisConnector
     from cqs.config.tls_files import find_redis_certificate

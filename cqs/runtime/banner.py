@@ -22,8 +22,8 @@ _MODES = {
 
 @dataclass(frozen=True, slots=True)
 class Banner:
-    """The facts about a started server. `data` is the data folder, "" if in memory; `auth` is open, signed or
-    enforced."""
+    """Holds and formats what a server prints about itself when it has started. `data` is the data folder, "" if in
+    memory; `auth` is open, signed or enforced."""
 
     endpoint: str
     data: str
@@ -72,7 +72,7 @@ class Banner:
         return f'boto3.client("sqs", endpoint_url="{url}", region_name="{self.region}", {secrets})'
 
     def text(self) -> str:
-        """The banner, for people."""
+        """Returns the banner, for people."""
         data = self.data or "in memory: nothing survives a restart"
         lines = (
             ("endpoint", self.endpoint),
@@ -89,7 +89,7 @@ class Banner:
         return "\n".join([title, *(f"  {name:8}  {fact}" for name, fact in lines), ""])
 
     def facts(self) -> dict[str, object]:
-        """Fields for a log line right below the banner."""
+        """Returns fields for a log line right below the banner."""
         return {
             "version": __version__,
             "endpoint": self.endpoint,
@@ -100,7 +100,7 @@ class Banner:
         }
 
     def fields(self) -> dict[str, object]:
-        """Fields for a log line that programs read."""
+        """Returns fields for a log line that programs read."""
         return {**self.facts(), "access": self.access, "aws_cli": self.aws_cli, "boto3": self.boto3}
 
 

@@ -29,7 +29,8 @@ from cqs.service.engine import Engine
 
 
 class FormUpload:
-    """A console form that is being received, read like an API request. Implements `admin.forms.parse.Upload`."""
+    """Reads a console form within the same limits of time and memory as an API request. Implements
+    `admin.forms.parse.Upload`."""
 
     def __init__(self, request: web.BaseRequest, bytes_max: int) -> None:
         self._body = open_body(request, replace(DEFAULT_LIMITS, body_bytes_max=bytes_max))
@@ -49,7 +50,7 @@ class FormUpload:
             raise BadInput("The form did not arrive completely, so nothing was done. Submit it again.") from error
 
     def release(self) -> None:
-        """Idempotent."""
+        """Gives back the memory that was reserved for the form. Idempotent."""
         self._body.release()
 
 

@@ -30,7 +30,8 @@ _log = structlog.get_logger("cqs.identities")
 
 
 async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) -> list[Difference]:
-    """Does nothing without a users file. `is_shared`: other nodes have the same store. Raises as `users_sync.apply`."""
+    """Applies the users file, if there is one, and returns what still differs from it. `is_shared` says that other
+    nodes have the same store. Raises as `users_sync.apply`."""
     security = config.security
     if not security.users_file:
         return []
@@ -67,7 +68,8 @@ class Reloader:
             self.requested.set()
 
     async def run(self) -> None:
-        """A bad file is reported and changes nothing; a store that fails is tried again."""
+        """Applies the file again whenever that is due. A bad file is reported and changes nothing; a store that fails
+        is tried again."""
         while self.config.security.users_file:
             await self._wait_for_change()
             try:
@@ -92,7 +94,8 @@ class Reloader:
         self.requested.clear()
 
     def _refuse_emptied_secret(self) -> None:
-        """A script that fails to fill a Secret leaves an empty file, which is valid and would remove every user."""
+        """Raises ConfigError if the file has become empty. A script that fails to fill a Secret leaves an empty file,
+        which is valid and would remove every user."""
         path = with_home(self.config.security.users_file)
         with suppress(OSError):  # `apply` reports it.
             if path.read_bytes().strip():
@@ -101,7 +104,7 @@ class Reloader:
                 raise ConfigError(f"users_file: {path} is empty now; to declare no user, write `user = []`")
 
     async def _declare(self) -> None:
-        """As `apply`, and logs what it changes and what still differs."""
+        """Applies the file, and logs what it changes and what still differs."""
         if self._mounted:
             self._refuse_emptied_secret()
         applying = apply(self.config, self.accounts, is_shared=find_backend(self.config).is_shared)

@@ -27,12 +27,13 @@ def check_installed() -> None:
 
 
 def import_parts(config: Config) -> None:
-    """Imports those that the settings enable. Any thread may call it."""
+    """Imports the parts that the settings enable. Any thread may call it."""
     import_all(*_MODULES, *(["cqs.runtime.console_mount"] if config.monitoring.is_console else []))
 
 
 class DeferredWebhookClient:
-    """A `WebhookClient` that is built for its first call. Belongs to one event loop."""
+    """Posts through a `WebhookClient` that it builds at the first call, so that a start need not import aiohttp.
+    Belongs to one event loop."""
 
     def __init__(self, config: Config) -> None:
         """Builds it at once if it has a file of authorities to check. Raises ConfigError."""

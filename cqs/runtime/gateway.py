@@ -64,10 +64,11 @@ _CHANGING = "This server is taking over or handing over."
 
 
 class Gateway:
-    """A `Successor`. Belongs to one event loop."""
+    """Keeps the port of a pair's server open in either role, and holds or forwards the calls that it can't serve
+    itself. It implements `Successor`. Belongs to one event loop."""
 
     engine: Engine
-    """The empty one. This and `http` exist from `start` on."""
+    """The empty engine, which refuses calls outside a term. This and `http` exist from `start` on."""
     http: HttpServer
 
     def __init__(self, config: Config, backend: Backend, election: Election, certificate: Certificate | None) -> None:
@@ -77,7 +78,7 @@ class Gateway:
         self.peers = Peers(election, SystemClock(), certificate is not None, self._limits.idle_s_max, master)
         self._relay = Relay(self.peers, SystemClock(), self._find_local, self._hold_s, self._limits)
         self._dispatcher: Dispatcher | None = None
-        """That of the term, while it takes new calls."""
+        """The dispatcher of the term, while it takes new calls."""
         self._partition = PartitionWatch(election, self.peers, SystemClock())
         self._loops: list[asyncio.Task[None]] = []
         self._served_s = 0.0
@@ -86,6 +87,7 @@ class Gateway:
         self.peer_key = secrets.token_bytes(32) if self._hold_s else b""
 
     async def start(self, sockets: Sequence[socket.socket]) -> None:
+        """Begins to serve HTTP on the sockets as a standby, and to look for the other servers."""
         config, clock, certificate = self._config, SystemClock(), self._certificate
         engine = self.engine = await wiring.build_empty_engine(config, clock)
         self.follow(engine)
@@ -143,7 +145,7 @@ class Gateway:
 
     @asynccontextmanager
     async def serve_term(self, site: Site) -> AsyncIterator[None]:
-        """New calls go to the site within the block. Leaving it waits up to HAND_OVER_S for those in progress."""
+        """Sends new calls to the site within the block. Leaving it waits up to HAND_OVER_S for those in progress."""
         async with self.http.serve_instead(site, HAND_OVER_S):
             self._dispatcher = site.dispatcher
             try:
@@ -155,7 +157,7 @@ class Gateway:
             await asyncio.sleep(POLL_S)
 
     def announce_stop(self) -> None:
-        """Tells load balancers and the other servers. Idempotent."""
+        """Tells load balancers and the other servers that this one is stopping. Idempotent."""
         self._stopping_since_s = self._stopping_since_s or time.monotonic()
         self._election.is_leaving = True
 
@@ -184,7 +186,7 @@ class Gateway:
             await asyncio.gather(*self._loops, return_exceptions=True)
 
     def refuse(self) -> str:
-        """Why the empty engine serves nothing."""
+        """Returns why the empty engine serves nothing."""
         return self._election.refusal or _CHANGING
 
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
@@ -201,7 +203,8 @@ class Gateway:
         return await passed.dispatch(passed.request) if isinstance(passed, Passed) else passed
 
     def explain_not_accepting(self) -> str:
-        """Why a call would be better off at another server. While none is active, it is held here as well as there."""
+        """Returns why a call would be better off at another server. While none is active, it is held here as well as
+        there."""
         if self._stopping_since_s is not None:
             return "stopping"
         if self._can_place_call():
@@ -219,7 +222,8 @@ class Gateway:
         return self._dispatcher.dispatch if self._dispatcher is not None and self._is_serving() else None
 
     def _show_refusal(self, request: web.Request) -> web.Response:
-        """In place of the console. Nobody can log in here, so it has details for those who get them from /ready."""
+        """Builds the page that a standby shows in place of the console. Nobody can log in here, so it has details for
+        those who get them from /ready."""
         urls = [one.url for one in self._election.servers if one.is_active and not one.is_me]
         links = [wiring.console_url(self._config, url) for url in urls if url.startswith(("http://", "https://"))]
         text = "".join(f'<p><a href="{html.escape(link)}">Open its console</a></p>' for link in links if link)

@@ -22,7 +22,7 @@ SURVIVORS_MAX = 20_000
 
 
 class _Freezer:
-    """The objects set aside in this process."""
+    """Sets this process's long-lived objects aside, and decides when to scan them again."""
 
     def __init__(self) -> None:
         self._frozen_count = 0
@@ -36,8 +36,8 @@ class _Freezer:
         self._is_full_scan_next = False
 
     def collected(self, phase: str, info: dict[str, int]) -> None:
-        """Called by the collector, and can't collect from there: a scan of everything is left to the next
-        collection."""
+        """Freezes the survivors of a full collection if they are many. It is called by the collector, and can't collect
+        from there: a scan of everything is left to the next collection."""
         is_full = phase == "stop" and info["generation"] == 2
         if not is_full or len(gc.get_objects(generation=2)) < SURVIVORS_MAX:
             return

@@ -36,8 +36,8 @@ _log = structlog.get_logger("cqs.identities")
 
 @dataclass(frozen=True, slots=True)
 class AuthServices:
-    """What authenticates requests, and what changes users. One of each per process, so that a change made here takes
-    effect here at once."""
+    """Holds what authenticates requests, and what changes users. A process has one of each, so that a change made here
+    takes effect here at once."""
 
     accounts: Accounts
     credentials: Credentials
@@ -64,12 +64,13 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
 
 
 def build_configured_cipher(config: Config) -> Cipher | None:
-    """None unless the setting master_key is given."""
+    """Builds the cipher of the setting master_key, or returns None if that is not given."""
     return Cipher(_master_keys(config)) if config.security.master_key else None
 
 
 def find_master_keys(config: Config) -> list[bytes]:
-    """Empty if they are missing or unusable. Creates none."""
+    """Returns the master keys of the settings or of the data folder, or [] if they are missing or unusable. Creates
+    none."""
     with suppress(ConfigError):
         if config.security.master_key or os.path.exists(_master_key_file(config)):
             return _master_keys(config)
@@ -77,20 +78,20 @@ def find_master_keys(config: Config) -> list[bytes]:
 
 
 def find_cipher(config: Config) -> Cipher:
-    """Of `find_master_keys`; without any, one that decrypts nothing stored."""
+    """Returns a cipher with the keys of `find_master_keys`. Without any, it decrypts nothing that is stored."""
     return Cipher(find_master_keys(config) or [os.urandom(KEY_BYTES)])
 
 
 def find_sealing_problem(config: Config, identities: Identities) -> str:
-    """Why a server can't read its own secrets, "" = it can. Creates no master key."""
+    """Returns why a server can't read its own secrets, or "" if it can. Creates no master key."""
     if not list_locked(list_sealing_keys(identities), find_cipher(config)):
         return ""
     return f"{NOT_DECRYPTED}, or not all of them; those webhooks will wait until they are subscribed again"
 
 
 def is_decrypted(config: Config, identities: Identities) -> bool:
-    """Whether the master key of these settings decrypts the data keys, the usable access keys and a sealing key, as far
-    as there are any. Creates no master key."""
+    """Returns whether the master key of these settings decrypts the data keys, the usable access keys and a sealing
+    key, as far as there are any. Creates no master key."""
     cipher = find_cipher(config)
     is_lacking = find_undecryptable(identities, cipher) or is_locked(identities, cipher)
     return not (is_lacking or list_locked(list_data_keys(identities), cipher))
@@ -105,14 +106,14 @@ def check_master_key(config: Config, stored: Identities) -> str:
 
 
 def check_data_keys(config: Config, stored: Identities) -> None:
-    """Raises ConfigError if `find_data_key_problem` finds one."""
+    """Raises ConfigError if `find_data_key_problem` finds a problem with the encryption of messages."""
     if problem := find_data_key_problem(config, stored):
         raise ConfigError(problem)
 
 
 def find_data_key_problem(config: Config, stored: Identities) -> str:
-    """Why a server can't read the store's encrypted messages, or others those that it would write; "" = they can.
-    Creates nothing. Raises ConfigError if the master key can't be read."""
+    """Returns why a server can't read the store's encrypted messages, or why others can't read those that it would
+    write; or "" if all can. Creates nothing. Raises ConfigError if the master key can't be read."""
     backend, is_given = find_backend(config), config.security.master_key
     if backend.is_shared and not is_given and (stored.data_keys or config.security.is_encrypt_messages):
         return f"master_key: not given; for encrypted messages, all servers on {backend.title} need the same one"
@@ -129,7 +130,8 @@ def find_data_key_problem(config: Config, stored: Identities) -> str:
 
 
 def make_sample(config: Config) -> bytes:
-    """Nothing, encrypted with the configured master key; empty without one. Raises ConfigError if one is needed."""
+    """Encrypts an empty text, by which other servers can check that they have the same master key. Returns b"" if no
+    master key is configured, or raises ConfigError if one is needed."""
     is_given = config.security.master_key or config.security.auth != "open"
     return Cipher(_master_keys(config)).encrypt(b"", "") if is_given else b""
 
@@ -146,8 +148,8 @@ def check_sample(config: Config, sample: bytes, server: str) -> None:
 
 
 async def check_new_secret(backend: Backend, accounts: Accounts) -> None:
-    """For a command. Raises ConfigError if it would encrypt a secret that the servers can't decrypt, as far as that can
-    be told; StoreUnavailable."""
+    """Checks that a command has the servers' master key. Raises ConfigError if it would encrypt a secret that the
+    servers can't decrypt, as far as that can be told; StoreUnavailable."""
     samples = {name: sample for name, sample in (await backend.read_key_samples()).items() if sample}
     to_do = "so nothing was done; give this command the servers' master_key, by --config or --master-key-file"
     if samples and not any(map(accounts.cipher.is_current, samples.values())):
@@ -164,7 +166,7 @@ async def check_new_secret(backend: Backend, accounts: Accounts) -> None:
 
 
 def find_key_problem(config: Config, identities: Identities) -> str:
-    """Why a server can't check what these access keys sign, "" = it can. Creates nothing: a new master key
+    """Returns why a server can't check what these access keys sign, or "" if it can. Creates nothing: a new master key
     would be taken for the one that is missing. Raises ConfigError if the master key can't be read."""
     keys, backend = list(usable_keys(identities)), find_backend(config)
     path = _master_key_file(config) if backend.is_durable else None
@@ -189,19 +191,20 @@ def _named(key_ids: list[str]) -> str:
 
 
 def build_empty_credentials(clock: Clock) -> Credentials:
-    """For a server that refuses every call before it looks at a signature."""
+    """Builds credentials without any key, for a server that refuses every call before it looks at a signature."""
     return Credentials(MemoryIdentities(), Cipher([os.urandom(KEY_BYTES)]), clock)
 
 
 def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
-    """Accounts on a copy in memory, to try changes on. Creates no master key, and does without one that is unusable."""
+    """Builds accounts on a copy in memory, to try changes on. Creates no master key, and does without one that is
+    unusable."""
     keys = find_master_keys(config) or [os.urandom(KEY_BYTES)]
     return _build_services(config, MemoryBackend(config, clock), MemoryIdentities(stored), clock, keys).accounts
 
 
 @asynccontextmanager
 async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]:
-    """The accounts for a command: of a data folder while no server uses it, of a shared store at any time. Raises
+    """Opens the accounts for a command: of a data folder while no server uses it, of a shared store at any time. Raises
     ConfigError, CannotStart, DataInUse, StoreUnavailable."""
     if config.storage.is_in_memory:
         raise ConfigError(

@@ -20,7 +20,7 @@ IF_PLAIN_TEXT = "set encrypt_messages, or allow_plain_messages if that is intend
 
 
 def find_key_file(loaded: Loaded[Config]) -> Path | None:
-    """From which the next start reads a master key that matters."""
+    """Returns the file from which the next start reads the master key, or None if no such file matters."""
     backend = find_backend(loaded.config)
     if not backend.is_durable:
         return None
@@ -35,12 +35,13 @@ def has_dropped_encryption(config: Config, stored: Identities) -> bool:
 
 
 class KeyWatch:
-    """Each process runs one."""
+    """Reports when the master key's file or the stored keys would fail the next start, or encryption has been switched
+    off. Each process runs one."""
 
     def __init__(self, loaded: Loaded[Config], ring: KeyRing) -> None:
         self._config, self._file, self._ring = loaded.config, find_key_file(loaded), ring
         self.trouble = self._find_trouble()
-        """As sentences; "" = none."""
+        """What is wrong, as sentences, or "" if nothing is."""
 
     async def run(self) -> None:
         while True:
@@ -53,8 +54,8 @@ class KeyWatch:
         self.trouble = await asyncio.to_thread(self._find_trouble)
 
     def find_file_problem(self, *, must_be_first: bool = False) -> str:
-        """What the key file lacks of the keys in use, as sentences. `must_be_first`: it must also begin with the key
-        that encrypts now."""
+        """Returns what the key file lacks of the keys in use, as sentences. `must_be_first`: it must also begin with
+        the key that encrypts now."""
         running = self._ring.master
         if self._file is None or running is None:
             return ""

@@ -36,13 +36,16 @@ WAIT_S = 1.0
 
 
 class Output(Protocol):
+    """Takes the log's lines, and may drop some rather than wait for a stalled reader."""
+
     def write(self, line: str) -> int:
         """Writes the line and returns how many were dropped before it, since the last one that was written. A line
         that is dropped returns 0. Raises OSError or ValueError if the output is closed."""
 
 
 def open_output(stream: TextIO, wait_s: float = WAIT_S) -> Output:
-    """Writes to a file, which has no reader, as the stream does; also to a terminal that can't be opened anew."""
+    """Returns an output for the stream that waits at most `wait_s` for a stalled reader. A file, which has no reader,
+    is written as the stream does; so is a terminal that can't be opened anew."""
     try:
         number = stream.fileno()
         mode = os.fstat(number).st_mode
@@ -68,8 +71,9 @@ class _File:
 
 
 class _Pipe:
-    """A pipe, socket or terminal. Its descriptor may be shared with other processes, so it is not made non-blocking
-    itself: it is opened anew, and where that is impossible (a socket, another user's pipe), asked before each write."""
+    """Writes to a pipe, socket or terminal. Its descriptor may be shared with other processes, so it is not made
+    non-blocking itself: it is opened anew, and where that is impossible (a socket, another user's pipe), asked before
+    each write."""
 
     def __init__(self, number: int, must_poll: bool, wait_s: float) -> None:
         self._number = number
@@ -147,13 +151,13 @@ def set_up(
 
 
 def locate(error: BaseException) -> list[str]:
-    """Where an exception was raised, innermost frame last: `file:line function`, without its text."""
+    """Returns where an exception was raised, innermost frame last: `file:line function`, without its text."""
     frames = traceback.extract_tb(error.__traceback__)[-_FRAMES_MAX:]
     return [f"{_relative(frame.filename)}:{frame.lineno} {frame.name}" for frame in frames]
 
 
 def _relative(path: str) -> str:
-    """Relative to the current folder; unchanged if that has been deleted."""
+    """Returns the path relative to the current folder; unchanged if that has been deleted."""
     with contextlib.suppress(OSError):
         return os.path.relpath(path)
     return path
@@ -223,7 +227,7 @@ def _has_colours(stream: TextIO) -> bool:
 
 
 class _Bridge(logging.Handler):
-    """Standard `logging` records as events."""
+    """Turns the records of the standard `logging` into events of this log."""
 
     def emit(self, record: logging.LogRecord) -> None:
         log = structlog.get_logger()

@@ -15,8 +15,8 @@ POLL_S = 1.0
 
 
 class MountedFiles:
-    """Those of the paths that lie in such a volume; false if none does. Create it before the files are read, so that
-    a renewal during the reading counts as a change."""
+    """Watches those of the paths that lie in a Kubernetes volume, and is false if none does. Create it before the files
+    are read, so that a renewal during the reading counts as a change."""
 
     def __init__(self, *paths: Path) -> None:
         self._paths = [path for path in paths if _is_mounted(path)]
@@ -26,7 +26,7 @@ class MountedFiles:
         return bool(self._paths)
 
     def poll(self) -> bool:
-        """Whether a file was replaced, removed or given other permissions since the last call."""
+        """Returns whether a file was replaced, removed or given other permissions since the last call."""
         before, self._versions = self._versions, [_read_version(path) for path in self._paths]
         return before != self._versions
 
@@ -36,7 +36,8 @@ def _is_mounted(path: Path) -> bool:
 
 
 def _read_version(path: Path) -> tuple[str, int, int] | None:
-    """It includes group and mode, which a kubelet may set only after it has replaced the link."""
+    """Returns a value that changes when the file is renewed, or None if it is missing. It includes group and mode,
+    which a kubelet may set only after it has replaced the link."""
     target = os.path.realpath(path)
     try:
         status = os.stat(target)

@@ -33,23 +33,24 @@ def raise_limit() -> None:
 
 
 def is_too_low(hard: int) -> bool:
-    """Whether no server can start with this hard limit."""
+    """Returns whether no server can start with this hard limit."""
     return hard != resource.RLIM_INFINITY and hard < FILES_MIN
 
 
 def count_spare() -> int:
-    """How many files connections may use."""
+    """Returns how many files connections may use."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if soft == resource.RLIM_INFINITY else max(1, soft - FILES_RESERVED)
 
 
 def can_run_out(connections_max: int) -> bool:
-    """Whether a burst of clients can use up the files for a moment, also the reserved ones."""
+    """Returns whether a burst of clients can use up the files for a moment, also the reserved ones."""
     return count_spare() < connections_max + FILES_OF_A_BURST
 
 
 def cap_connections(wanted: int) -> int:
-    """The wanted number of connections, or what the limit allows; beyond that, accept would fail for everybody."""
+    """Returns the wanted number of connections, or what the limit allows; beyond that, accept would fail for
+    everybody."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if (possible := count_spare()) >= wanted:
         return wanted

@@ -38,7 +38,7 @@ _log = structlog.get_logger("cqs.readiness")
 
 
 class Degradation(NamedTuple):
-    """A problem, as a sentence; two of the same kind are the same problem."""
+    """Describes a problem of the server in a sentence. Two of the same `kind` are the same problem."""
 
     kind: str
     text: str
@@ -47,12 +47,13 @@ class Degradation(NamedTuple):
 
 
 def make_degradation(subject: str, text: str, name: str = "") -> Degradation:
-    """A degradation whose kind is its subject, the name of what has it, and its text without numbers."""
+    """Returns a degradation whose kind is its subject, the name of what has it, and its text without numbers."""
     return Degradation(f"{subject} {name}: {_NUMBERS.sub('#', text)}", text, subject)
 
 
 class Readiness:
-    """Belongs to the event loop; shows the state of the last check."""
+    """Checks the store, the cache and the node's other parts, and tells whether calls should come here. It shows the
+    state of the last check, and belongs to the event loop."""
 
     def __init__(
         self,
@@ -78,26 +79,26 @@ class Readiness:
 
     @property
     def troubles(self) -> tuple[str, ...]:
-        """As sentences."""
+        """The problems that the last check found, as sentences."""
         return tuple(one.text for one in self._troubles.values())
 
     def is_shedding(self) -> bool:
-        """Whether clients should move to other nodes, although their calls succeed here."""
+        """Returns whether clients should move to other nodes, although their calls succeed here."""
         return self._shed_checks >= SHED_CHECKS
 
     def explain_refusal(self) -> str:
-        """Why calls should not come here; "" = they may. A node that may not serve also names the store's trouble,
-        which is the usual cause."""
+        """Returns why calls should not come here, or "" if they may. A node that may not serve also names the store's
+        trouble, which is the usual cause."""
         refusal, store = self._membership.exclusion.refusal, self._troubles.get("store")
         reason = self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
         return reason or (" ".join([_SHEDDING, *self.troubles]) if self.is_shedding() else "")
 
     def list_first_texts(self) -> list[str]:
-        """The troubles in the words that were logged when they began, which do not change while they last."""
+        """Returns the troubles in the words that were logged when they began, which do not change while they last."""
         return list(self._first_texts.values())
 
     def list_public_texts(self) -> list[str]:
-        """The troubles for strangers: one text for each subject."""
+        """Returns the troubles for strangers: one text for each subject."""
         return list(dict.fromkeys(f"Problem with: {one.subject}. {SEE_LOG}" for one in self._troubles.values()))
 
     async def run(self) -> None:
@@ -160,7 +161,7 @@ class Readiness:
 
 
 def find_clock_skew(membership: Membership) -> Iterator[Degradation]:
-    """Nodes whose heartbeats prove that their clocks differ from this one's."""
+    """Yields a degradation for each node whose heartbeats prove that its clock differs from this one's."""
     for node in membership.others:
         off_ms = membership.clocks.off_ms(node.name)
         if abs(off_ms) > CLOCK_SKEW_MS_MAX:

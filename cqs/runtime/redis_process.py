@@ -30,10 +30,11 @@ _log = structlog.get_logger("cqs.redis_process")
 
 
 class PrivateRedis:
-    """Runs from construction until `stop`. `url` is where it listens."""
+    """Runs a Redis server as a child process, from construction until `stop`. `url` is where it listens."""
 
     def __init__(self) -> None:
-        """Raises CannotStart if the program is not installed or does not start."""
+        """Starts the server, and waits until it listens. Raises CannotStart if the program is not installed or does not
+        start."""
         program = find_program()
         if not program:
             raise CannotStart(
@@ -88,7 +89,7 @@ class PrivateRedis:
             self.restart_if_dead()
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Ends the server, and removes its folder. Idempotent."""
         self._is_stopped = True
         if self._watch is not None:
             self._watch.cancel()
@@ -113,17 +114,18 @@ class PrivateRedis:
 
 
 def _is_listening(path: Path) -> bool:
-    """The file exists a moment before the server accepts connections."""
+    """Returns whether the socket accepts a connection. The file exists a moment before the server accepts
+    connections."""
     with sockets.socket(sockets.AF_UNIX) as probe:
         probe.setblocking(False)
         return path.exists() and probe.connect_ex(str(path)) == 0
 
 
 def is_private(url: str) -> bool:
-    """Whether it is the URL of a `PrivateRedis`, which is all that workers know of their parent's."""
+    """Returns whether it is the URL of a `PrivateRedis`, which is all that workers know of their parent's."""
     return url.startswith("unix://") and Path(url).parent.name.startswith(_PREFIX)
 
 
 def find_program() -> str:
-    """The path of the program, "" if it is not installed."""
+    """Returns the path of the program, "" if it is not installed."""
     return next((found for name in PROGRAMS if (found := shutil.which(name))), "")

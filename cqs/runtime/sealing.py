@@ -15,8 +15,9 @@ _log = structlog.get_logger("cqs.server")
 
 
 async def open_sealing(config: Config, backend: Backend, accounts: Accounts) -> Sealing | None:
-    """None if this server can't meet an encrypted message. In a cluster it always can, since another node may begin to
-    encrypt. Call it after `check_data_keys`. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
+    """Loads the data keys, and returns what encrypts and decrypts messages, or None if this server can't meet an
+    encrypted message. In a cluster it always can, since another node may begin to encrypt. Call it after
+    `check_data_keys`. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
     keys, is_on = accounts.key_ring, config.security.is_encrypt_messages
     await keys.load()
     if is_on:
@@ -33,7 +34,8 @@ async def open_sealing(config: Config, backend: Backend, accounts: Accounts) -> 
 
 
 async def require_encryption(backend: Backend) -> None:
-    """As `Backend.require`, but it refuses with ConfigError."""
+    """Prepares the store for encrypted messages with `Backend.require`. Raises ConfigError while a server is alive that
+    can't read them."""
     try:
         await backend.require(ENCRYPTED_MESSAGES)
     except UnsupportedOperation as error:

@@ -11,19 +11,20 @@ SAME_SIGNAL_S = 1.0
 
 
 def stop_signals() -> list[signal.Signals]:
-    """The signals that request an orderly shutdown: SIGTERM, Ctrl-C and, unless `nohup` blocks it, a closed terminal
-    (SIGHUP)."""
+    """Returns the signals that request an orderly shutdown: SIGTERM, Ctrl-C and, unless `nohup` blocks it, a closed
+    terminal (SIGHUP)."""
     is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGTERM, signal.SIGINT, *([] if is_nohup else [signal.SIGHUP])]
 
 
 class Shutdown:
-    """The first of `stop_signals` requests an orderly shutdown, a second one ends the process at once. `make` forwards
-    a signal that the whole process group got, so the server receives it twice. Signals within SAME_SIGNAL_S of the
-    first therefore count as the same request."""
+    """Turns the process's signals into requests to stop or to reload. The first of `stop_signals` requests an orderly
+    shutdown, a second one ends the process at once. `make` forwards a signal that the whole process group got, so the
+    server receives it twice. Signals within SAME_SIGNAL_S of the first therefore count as the same request."""
 
     def __init__(self, reload: Callable[[], None] | None = None) -> None:
-        """`reload`: SIGHUP calls this instead, and sets `reload_requested`, even under `nohup`."""
+        """Installs the handlers. If `reload` is given, SIGHUP calls it and sets `reload_requested` instead of stopping,
+        even under `nohup`."""
         self.requested = asyncio.Event()
         self.reload_requested = asyncio.Event()
         self.is_signalled = False

@@ -22,15 +22,15 @@ _ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 class _NoSuchAddress(CannotStart):
-    """The machine does not have this address."""
+    """Raised when the machine does not have this address."""
 
 
 def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[socket.socket]:
-    """One socket for each address of the host; port 0 becomes a free port, the same for all. Early connections wait in
-    the backlog, and no second server can take the port meanwhile. An address that this machine lacks is left out if it
-    has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked`: requests are
-    authenticated. Raises ConfigError for an unknown host, or one open to the network without permission; CannotStart
-    if the port is in use, or if the machine has none of the addresses."""
+    """Opens one socket for each address of the host; port 0 becomes a free port, the same for all. Early connections
+    wait in the backlog, and no second server can take the port meanwhile. An address that this machine lacks is left
+    out if it has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked`:
+    requests are authenticated. Raises ConfigError for an unknown host, or one open to the network without permission;
+    CannotStart if the port is in use, or if the machine has none of the addresses."""
     addresses = resolve_addresses(listening, is_checked=is_checked)
     sockets: list[socket.socket] = []
     absent: list[_NoSuchAddress] = []
@@ -53,7 +53,7 @@ def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[sock
 
 
 def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[int, str]]:
-    """Family and address of each. Raises ConfigError like `open_sockets`."""
+    """Returns the family and address of each socket to listen on. Raises ConfigError like `open_sockets`."""
     addresses = _resolve(listening.host)
     is_open_allowed = is_checked or listening.is_open_to_network
     if not is_open_allowed and not all(_is_loopback(address) for _, address in addresses):
@@ -66,19 +66,19 @@ def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[i
 
 
 def is_local(listening: Listening) -> bool:
-    """Whether the host has loopback addresses only. Raises ConfigError for an unknown host."""
+    """Returns whether the host has loopback addresses only. Raises ConfigError for an unknown host."""
     return all(_is_loopback(address) for _, address in _resolve(listening.host))
 
 
 def local_url(listening: Listening, port: int | None = None) -> str:
-    """The server's URL for clients on this machine; `port` is the actual port if 0 was configured."""
+    """Returns the server's URL for clients on this machine; `port` is the actual port if 0 was configured."""
     host = listening.host
     reachable = _ANY.get(host) or (f"[{host}]" if ":" in host else host)
     return f"{'https' if listening.tls_cert else 'http'}://{reachable}:{port or listening.port}"
 
 
 def advertised_url(listening: Listening) -> str:
-    """The server's URL for other machines, as far as this one can tell; "" if the port is not known yet."""
+    """Returns the server's URL for other machines, as far as this one can tell; "" if the port is not known yet."""
     if not listening.port:
         return ""
     is_any = listening.host in _ANY
@@ -86,8 +86,8 @@ def advertised_url(listening: Listening) -> str:
 
 
 def list_addresses(listening: Listening, host_name: str) -> list[str]:
-    """The URLs at which another machine may reach the server. Its name may be unknown there, as a pod's is, so the
-    addresses that it has here are listed too. May wait for a resolver."""
+    """Returns the URLs at which another machine may reach the server. Its name may be unknown there, as a pod's is, so
+    the addresses that it has here are listed too. May wait for a resolver."""
     if listening.host not in _ANY:
         return [local_url(listening)]
     hosts = [host_name]

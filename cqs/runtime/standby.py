@@ -88,8 +88,8 @@ async def wait_for_term(config: Config, backend: Backend, election: Election, fi
 async def _keep_rehearsing(
     config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str]
 ) -> None:
-    """A server whose rehearsal is slow does not count as a standby, but takes over all the same: late is better than
-    never."""
+    """Rehearses the takeover for ever, and publishes each outcome. A server whose rehearsal is slow does not count as a
+    standby, but takes over all the same: late is better than never."""
     loop = asyncio.get_running_loop()
     clock = backend.shared_clock or SystemClock()
 
@@ -122,7 +122,7 @@ async def _keep_rehearsing(
 
 
 async def _rehearse(config: Config, backend: Backend) -> list[str]:
-    """Raises what would stop a takeover, and returns what the term would do without."""
+    """Rehearses the takeover once. Raises what would stop a takeover, and returns what the term would do without."""
     await _rehearse_parts(config)
     await asyncio.to_thread(wiring.check_journal, config)
     stored = await backend.rehearse_term()
@@ -158,7 +158,8 @@ def _list_settings(loaded: Loaded[Config]) -> dict[str, str]:
 
 
 def _check_settings(config: Config, other: PairServer) -> None:
-    """Other differences are only reported, since a change of settings reaches one server first."""
+    """Refuses a more open `auth` than the other server has, or another account. Other differences are only reported,
+    since a change of settings reaches one server first."""
     auth, account = other.settings.get("auth"), other.settings.get("account", config.behaviour.account)
     to_do = "give both the same, or stop that one first"
     if auth in _MODES and _MODES.index(config.security.auth) < _MODES.index(auth):

@@ -36,8 +36,8 @@ from cqs.util.scratch import Scratch
 
 @dataclass(frozen=True, slots=True)
 class Worker:
-    """What a worker process knows about itself. `number` counts from 1. `folder` is shared by all workers and exists as
-    long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid. `is_first`: no
+    """Holds what a worker process knows about itself. `number` counts from 1. `folder` is shared by all workers and
+    exists as long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid. `is_first`: no
     other has served yet."""
 
     number: int
@@ -47,7 +47,7 @@ class Worker:
     is_first: bool = True
 
     def settings(self, loaded: Loaded[Config]) -> Loaded[Config]:
-        """The server's settings with this worker's own names for its journal and its node."""
+        """Returns the server's settings with this worker's own names for its journal and its node."""
         config, machine = loaded.config, socket.gethostname()
         writer = config.journaling.journal_node or machine
         node = config.clustering.node_name or f"{machine}:{config.listening.port or os.getppid()}"
@@ -104,10 +104,10 @@ class _Slot:
 
 
 class Supervisor:
-    """`serve` runs in each worker: it gets the worker's slot and returns its exit code. `on_ready` is called once, when
-    all serve, with the first worker's facts. `reload` is called on SIGHUP, for the sake of workers that start later; a
-    starting worker handles SIGHUP as this process did before. `tick` is called each TICK_S for other duties of the
-    parent."""
+    """Forks the worker processes, replaces those that end, and passes signals on to them. `serve` runs in each worker:
+    it gets the worker's slot and returns its exit code. `on_ready` is called once, when all serve, with the first
+    worker's facts. `reload` is called on SIGHUP, for the sake of workers that start later; a starting worker handles
+    SIGHUP as this process did before. `tick` is called each TICK_S for other duties of the parent."""
 
     def __init__(
         self,
@@ -168,7 +168,8 @@ class Supervisor:
         return min(longest_s, max(0.0, min(due) - time.monotonic())) if due else longest_s
 
     def _start(self, slot: _Slot) -> None:
-        """For want of memory or of processes, schedules another attempt. Raises CannotStart for the first worker."""
+        """Forks a worker for the slot. For want of memory or of processes, schedules another attempt. Raises
+        CannotStart for the first worker."""
         reading, writing = os.pipe()
         os.set_blocking(reading, False)
         try:
@@ -240,7 +241,7 @@ class Supervisor:
         return ended
 
     def _schedule_restart(self, slot: _Slot, status: int) -> None:
-        """Schedules another one in its place."""
+        """Schedules a new worker in place of one that has ended."""
         now_s = time.monotonic()
         code = os.waitstatus_to_exitcode(status)
         if code == 0 or now_s - slot.began_s >= HEALTHY_S:

@@ -36,10 +36,10 @@ _log = structlog.get_logger("cqs.server")
 
 
 class Certificate:
-    """A certificate and its key, from files."""
+    """Serves the listener's certificate and key from files, and reloads them for new connections."""
 
     def __init__(self, cert: Path, key: Path) -> None:
-        """Raises ConfigError if the files are unusable."""
+        """Loads the certificate and its key. Raises ConfigError if the files are unusable."""
         self._cert = cert
         self._key = key
         self._mounted = MountedFiles(cert, key)
@@ -48,7 +48,7 @@ class Certificate:
         """For the listener."""
         self.context.sni_callback = self._choose
         self.trouble = ""
-        """Why the last reload failed, as a sentence; "" = it did not."""
+        """Why the last reload failed, as a sentence, or "" if it did not."""
 
     def reload(self) -> None:
         """Uses the files' current content for new connections. Raises ConfigError, and changes nothing then."""
@@ -60,7 +60,7 @@ class Certificate:
             raise
 
     def try_reload(self) -> None:
-        """As `reload`, but logs the outcome and raises nothing."""
+        """Reloads the files, logs the outcome and raises nothing."""
         try:
             self.reload()
         except ConfigError as error:
@@ -74,7 +74,8 @@ class Certificate:
             self.try_reload()
 
     async def follow_renewals(self) -> None:
-        """Runs for ever if the files are those of a mounted Secret, and otherwise returns."""
+        """Reloads the certificate whenever it is renewed. Runs for ever if the files are those of a mounted Secret, and
+        otherwise returns."""
         while self._mounted:
             self.reload_if_renewed()
             await asyncio.sleep(POLL_S)
@@ -93,7 +94,8 @@ class Certificate:
         """Its end, in Unix time."""
 
     def _choose(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-        """Called at each handshake, whether or not the client names a host."""
+        """Gives the connection the current certificate. It is called at each handshake, whether or not the client names
+        a host."""
         connection.context = self._present
 
     def _read(self) -> ssl.SSLContext:
@@ -105,7 +107,7 @@ class Certificate:
 
 
 def _read_first(chain: Path) -> bytes:
-    """Raises ConfigError."""
+    """Returns the first certificate of a PEM file, as DER. Raises ConfigError."""
     try:
         found = _PEM.findall(chain.read_bytes())
     except OSError as error:
@@ -114,7 +116,8 @@ def _read_first(chain: Path) -> bytes:
 
 
 def _read_validity_s(der: bytes) -> tuple[float, float]:
-    """Its beginning and its end; NaN for a certificate that only OpenSSL's more lenient parser reads."""
+    """Returns when a certificate's validity begins and ends; NaN for a certificate that only OpenSSL's more lenient
+    parser reads."""
     from cryptography import x509
 
     try:
@@ -127,14 +130,14 @@ def _read_validity_s(der: bytes) -> tuple[float, float]:
 
 
 def load_certificate(listening: Listening) -> Certificate | None:
-    """The configured certificate; None for plain HTTP. Raises ConfigError."""
+    """Loads the configured certificate; None for plain HTTP. Raises ConfigError."""
     files = find_pair(listening.tls_cert, listening.tls_key, "tls")
     return Certificate(*files) if files else None
 
 
 def days_left(cert: Path, key: Path) -> float:
-    """Days until the certificate expires, below 0 if it has expired. Does a handshake in memory with the certificate
-    itself as the only authority. Raises ConfigError if the files are unusable."""
+    """Returns the days until the certificate expires, below 0 if it has expired. Does a handshake in memory with the
+    certificate itself as the only authority. Raises ConfigError if the files are unusable."""
     server = Certificate(cert, key).context
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
@@ -154,6 +157,6 @@ def days_left(cert: Path, key: Path) -> float:
             if error.verify_message == "certificate has expired":
                 return -1.0
             raise ConfigError(f"tls_cert: {cert} can't be verified: {error.verify_message}") from error
-    told = here.getpeercert()
-    assert told is not None
-    return (ssl.cert_time_to_seconds(str(told["notAfter"])) - time.time()) / _DAY_S
+    peer_cert = here.getpeercert()
+    assert peer_cert is not None
+    return (ssl.cert_time_to_seconds(str(peer_cert["notAfter"])) - time.time()) / _DAY_S

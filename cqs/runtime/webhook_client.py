@@ -44,7 +44,8 @@ _current_call: ContextVar[_Call] = ContextVar("webhook_call")
 
 
 class WebhookClient:
-    """Belongs to one event loop, and opens nothing before its first call."""
+    """Posts to the hosts that the operator allows, and reuses its connections. It belongs to one event loop, and opens
+    nothing before its first call."""
 
     def __init__(
         self, allowed: AllowedHosts, timeout_ms: int, ca_file: str = "", look_up: LookUp = socket.getaddrinfo
@@ -57,8 +58,9 @@ class WebhookClient:
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
 
     async def post(self, url: str, headers: Mapping[str, str], body: bytes) -> int:
-        """A `cqs.service.webhooks.sender.Post`. If a kept connection ends without a status, the receiver may have been
-        closing it after its previous answer, so the request is repeated on a new one."""
+        """Posts the body and returns the response's status, or raises NoAnswer, as a `cqs.service.webhooks.sender.Post`
+        does. If a kept connection ends without a status, the receiver may have been closing it after its previous
+        answer, so the request is repeated on a new one."""
         try:
             target = URL(url, encoded=True)
             if not self._allowed.allows_host(target.raw_host or ""):
@@ -130,7 +132,7 @@ class _Connector(aiohttp.TCPConnector):
 
 
 class _Call(asyncio.Protocol):
-    """One POST. It stands between the socket and aiohttp's protocol, until the next call takes the connection.
+    """Makes one POST. It stands between the socket and aiohttp's protocol, until the next call takes the connection.
 
     It finds the status line, and hides what precedes it: interim responses, or the late end of the previous answer. It
     aborts the connection after RESPONSE_BYTES_MAX, and if anything comes between two calls.
@@ -148,8 +150,8 @@ class _Call(asyncio.Protocol):
         self.is_on_used_connection = False
 
     async def make(self, session: aiohttp.ClientSession) -> int:
-        """Returns the status. Its connection is then kept or gone, so one that hangs holds no socket and no memory.
-        Raises TimeoutError, and what aiohttp raises."""
+        """Sends the request, and returns the status. Its connection is then kept or gone, so one that hangs holds no
+        socket and no memory. Raises TimeoutError, and what aiohttp raises."""
         _current_call.set(self)
         is_kept = False
         try:
@@ -167,7 +169,7 @@ class _Call(asyncio.Protocol):
         return self._status
 
     async def _exchange(self, session: aiohttp.ClientSession) -> bool:
-        """Returns whether the connection is kept; otherwise it is closing."""
+        """Posts through aiohttp. Returns whether the connection is kept; otherwise it is closing."""
         is_sound = False
         try:
             async with session.post(self._target, data=self._body, headers=self._headers, allow_redirects=False) as got:
@@ -226,7 +228,8 @@ class _Call(asyncio.Protocol):
 
 
 class _Resolver(AbstractResolver):
-    """Has its own threads: a name server that hangs must not hold up the event loop's, which reach store and cache."""
+    """Looks up names in threads of its own: a name server that hangs must not hold up the event loop's, which reach
+    store and cache."""
 
     def __init__(self, look_up: LookUp) -> None:
         self._look_up = look_up

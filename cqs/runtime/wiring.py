@@ -97,12 +97,12 @@ _log = structlog.get_logger("cqs.journal")
 
 
 def journal_folder(config: Config) -> Path | None:
-    """The journal's folder; None if it is off."""
+    """Returns the journal's folder; None if it is off."""
     return None if config.journaling.journal == "off" else _journal_options(config).folder
 
 
 def build_journal(config: Config, clock: Clock) -> Journal | None:
-    """The journal, not opened yet; None if it is off. Raises ConfigError."""
+    """Builds the journal, not opened yet; None if it is off. Raises ConfigError."""
     if config.journaling.journal == "off":
         return None
     if config.storage.is_in_memory and not config.journaling.journal_dir:
@@ -111,8 +111,8 @@ def build_journal(config: Config, clock: Clock) -> Journal | None:
 
 
 def build_uploader(config: Config, clock: Clock) -> Uploader | None:
-    """The journal's uploader, not started yet; None without journal_url. Makes no request: a server starts while the
-    archive is away. Raises ConfigError."""
+    """Builds the journal's uploader, not started yet; None without journal_url. Makes no request: a server starts while
+    the archive is away. Raises ConfigError."""
     wanted = config.journaling
     if not (url := wanted.journal_url):
         return None
@@ -178,7 +178,7 @@ def _journal_options(config: Config) -> JournalOptions:
 
 
 def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics:
-    """The node's metrics, all zero, with those of the open store."""
+    """Builds the node's metrics, all zero, with those of the open store."""
     wanted = config.monitoring
     metrics = NodeMetrics(
         places=wanted.queue_series,
@@ -209,8 +209,8 @@ def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics
 
 
 def build_tracing(config: Config) -> Tracing | None:
-    """Tracing, exported as the environment says; None if it is off. Raises CannotStart if OpenTelemetry is not
-    installed."""
+    """Builds the tracing, exported as the environment says; None if it is off. Raises CannotStart if OpenTelemetry is
+    not installed."""
     if config.monitoring.traces == "off":
         return None
     try:
@@ -238,8 +238,8 @@ async def engine_of(
     key_ring: KeyRing | None = None,
     sealing: Sealing | None = None,
 ) -> Engine:
-    """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
-    journal. With `tracing`, calls to both are also spans."""
+    """Builds the engine over an open store and cache; calls to both are timed. `listeners` are added to those of
+    metrics and journal. With `tracing`, calls to both are also spans."""
     registry, waiters = Registry(), Waiters(config.bounds.polls_max)
     servers.wakeups.attach(LocalWaiters(registry, waiters))
     cluster = backends.cluster_of(config, backend, servers, clock, rng)
@@ -282,7 +282,7 @@ async def engine_of(
 
 
 async def build_empty_engine(config: Config, clock: Clock) -> Engine:
-    """An engine with these settings, but on an empty store and cache in memory."""
+    """Builds an engine with these settings, but on an empty store and cache in memory."""
     config = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
     backend, rng = backends.build_backend(config, clock), random.Random()
     await backend.store.open()
@@ -320,7 +320,8 @@ def _build_tuning(config: Config, backend: Backend) -> Tuning:
 
 
 def build_webhook_hosts(config: Config) -> AllowedHosts:
-    """Whoever reaches an open server on loopback can call the rest of loopback anyway."""
+    """Returns the hosts that webhooks may have. For an open server on loopback the default is loopback, since whoever
+    reaches it can call the rest of loopback anyway."""
     listed = config.notifications.webhook_hosts
     is_for_loopback = not listed and config.security.auth == Mode.OPEN and is_local(config.listening)
     return AllowedHosts([LOCALHOST] if is_for_loopback else listed)
@@ -340,7 +341,7 @@ def _combine(listeners: list[EventListener]) -> EventListener:
 
 
 def build_origins(config: Config) -> Origins:
-    """The web origins that may call the server."""
+    """Returns the web origins that may call the server."""
     listening, unsigned = config.listening, Unsigned.NOWHERE
     if config.security.auth == "open":
         unsigned = Unsigned.ANYWHERE if listening.is_open_to_network else Unsigned.LOOPBACK
@@ -348,6 +349,7 @@ def build_origins(config: Config) -> Origins:
 
 
 def build_admission(config: Config) -> Admission:
+    """Builds the admission control, which bounds the memory of requests and answers."""
     bounds = config.bounds
     return Admission(bounds.request_memory, bounds.answer_memory, bounds.shed_after_ms / 1_000)
 
@@ -362,7 +364,8 @@ def build_dispatcher(
     successor: Successor | None = None,
     is_standby: bool = False,
 ) -> Dispatcher:
-    """The API, in the configured mode. Clients sign by the real time, also where a test moves the engine's clock."""
+    """Builds the dispatcher of API calls, with the configured authentication and limits. Clients sign by the real time,
+    also where a test moves the engine's clock."""
     listening, security, bounds = config.listening, config.security, config.bounds
     access = build_access(
         Mode(security.auth),
@@ -411,7 +414,7 @@ def watch_http(engine: Engine, http: HttpServer) -> None:
 
 
 def build_http_limits(config: Config) -> HttpLimits:
-    """The limits per client, within what the machine allows."""
+    """Returns the limits per client, within what the machine allows."""
     bounds = config.bounds
     return HttpLimits(
         body_bytes_max=bounds.body_max,
@@ -430,17 +433,17 @@ def build_http_limits(config: Config) -> HttpLimits:
 
 
 def build_console_listeners(config: Config, clock: Clock) -> list[RecentEvents]:
-    """The event listener that feeds the console's recent history; none without a console."""
+    """Builds the event listener that feeds the console's recent history; none without a console."""
     return [RecentEvents(clock)] if config.monitoring.is_console else []
 
 
 def console_url(config: Config, endpoint: str) -> str:
-    """The console's URL for a server at this endpoint; "" if it is off."""
+    """Returns the console's URL for a server at this endpoint; "" if it is off."""
     return endpoint + PREFIX if config.monitoring.is_console else ""
 
 
 def build_banner(engine: Engine, config: Config, location: str, port: int) -> Banner:
-    """The startup facts of a server on this port."""
+    """Returns the startup facts of a server on this port."""
     endpoint = local_url(config.listening, port)
     # A certificate has the public name, but rarely the local address.
     public_url = config.listening.public_url.rstrip("/") if endpoint.startswith("https:") else ""
