@@ -18,8 +18,8 @@ T = TypeVar("T")
 
 
 async def with_timeout(wait_s: float, work: Awaitable[T]) -> T:
-    """Its result. Raises TimeoutError after `wait_s`. Then, and if the caller is cancelled, the work is cancelled, and
-    has ended when this returns."""
+    """Awaits the work, and returns its result. Raises TimeoutError after `wait_s`. Then, and if the caller is
+    cancelled, the work is cancelled, and has ended when this returns."""
     future = asyncio.ensure_future(work)
     try:
         await asyncio.wait((future,), timeout=wait_s)
@@ -33,7 +33,7 @@ async def with_timeout(wait_s: float, work: Awaitable[T]) -> T:
 
 
 async def wait_for_any(*events: asyncio.Event, wait_s: float | None = None) -> None:
-    """Returns when one of them is set, or after `wait_s`."""
+    """Returns when one of the events is set, or after `wait_s`."""
     waits = [asyncio.ensure_future(event.wait()) for event in events]
     try:
         await asyncio.wait(waits, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
@@ -43,15 +43,15 @@ async def wait_for_any(*events: asyncio.Event, wait_s: float | None = None) -> N
 
 
 async def gather_all(*works: Awaitable[object]) -> None:
-    """Runs them at once, and raises the first one's error only when all have ended."""
+    """Runs the awaitables concurrently, and raises the first one's error only when all have ended."""
     for outcome in await asyncio.gather(*works, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome
 
 
 async def run_until(work: Awaitable[None], is_needless: Callable[[], Awaitable[bool]], period_s: float) -> bool:
-    """Whether the work was done; it is cancelled if `is_needless`, which is asked after each period. The work begins in
-    this step, and has ended when this returns. Raises what it raises."""
+    """Runs the work, but cancels it if `is_needless`, which is asked after each period. Returns whether it was done.
+    The work begins in this step, and has ended when this returns. Raises what it raises."""
     loop = asyncio.get_running_loop()
     outcome: asyncio.Future[None] = loop.create_future()
 
@@ -78,7 +78,8 @@ async def run_until(work: Awaitable[None], is_needless: Callable[[], Awaitable[b
 
 
 async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]], at_once: int) -> list[T]:
-    """Their results, in order. Raises the error of the first that fails; calls after its portion are not started."""
+    """Runs the calls in portions of `at_once`, and returns their results in order. Raises the error of the first that
+    fails; calls after its portion are not started."""
     answers: list[T] = []
     for start in range(0, len(calls), at_once):
         answers += await asyncio.gather(*[call() for call in calls[start : start + at_once]])
@@ -88,14 +89,14 @@ async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]], at_once:
 async def run_independently(
     calls: Sequence[Callable[[], Awaitable[object]]], at_once: int, is_late: Callable[[], bool]
 ) -> None:
-    """Runs them in portions, until it is late. One that the store fails (StoreUnavailable, OutcomeUnknown) stops no
-    others."""
+    """Runs the calls in portions of `at_once`, until `is_late`. One that the store fails (StoreUnavailable,
+    OutcomeUnknown) stops no others."""
     for start in range(0, len(calls), at_once):
-        await asyncio.gather(*[_unfailing(call) for call in calls[start : start + at_once]])
+        await asyncio.gather(*[_ignore_store_errors(call) for call in calls[start : start + at_once]])
         if is_late():
             return
 
 
-async def _unfailing(call: Callable[[], Awaitable[object]]) -> None:
+async def _ignore_store_errors(call: Callable[[], Awaitable[object]]) -> None:
     with contextlib.suppress(StoreUnavailable, OutcomeUnknown):
         await call()

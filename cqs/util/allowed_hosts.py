@@ -23,6 +23,8 @@ _NAME = re.compile(r"([a-z0-9_-]{1,63}\.)*(?!0x|[0-9]+\Z)[a-z0-9_-]{1,63}")
 
 
 class AllowedHosts:
+    """Checks hosts, and the addresses that they resolve to, against the operator's allowlist."""
+
     def __init__(self, entries: Iterable[str] = ()) -> None:
         """An entry is a name, `*.domain`, `*`, an address or a network. Raises ValueError for anything else."""
         self._names: set[str] = set()
@@ -35,7 +37,7 @@ class AllowedHosts:
                 self._networks.append(ip_network(entry))
 
     def allows_host(self, host: str) -> bool:
-        """`host` is that of a URL, without brackets."""
+        """Returns whether a URL may have this host, which is given without brackets."""
         address, name = _parse(host), host.lower().removesuffix(".")
         if address is not None:
             return self._is_listed(address) or ("*" in self._names and _is_public(address))
@@ -44,7 +46,7 @@ class AllowedHosts:
         return bool(_NAME.fullmatch(name)) and not self._names.isdisjoint(patterns)
 
     def allows_address(self, text: str) -> bool:
-        """For an address of an allowed host."""
+        """Returns whether the server may connect to this address of an allowed host."""
         address = _parse(text)
         return address is not None and (self._is_listed(address) or _is_public(address))
 
@@ -53,7 +55,7 @@ class AllowedHosts:
 
 
 def _parse(text: str) -> IPv4Address | IPv6Address | None:
-    """An IPv6 address that stands for an IPv4 address counts as that."""
+    """Parses an IP address, or returns None. An IPv6 address that stands for an IPv4 address counts as that."""
     try:
         address = ip_address(text)
     except ValueError:

@@ -31,8 +31,8 @@ _SEND_BUFFER_BYTES = 4 << 20
 
 
 def build_environment() -> dict[str, str]:
-    """The environment in which a child imports this very `cqs`. site-packages stays behind the standard library, which
-    an old backport installed there would otherwise hide."""
+    """Returns the environment in which a child imports this very `cqs`. site-packages stays behind the standard
+    library, which an old backport installed there would otherwise hide."""
     root = str(Path(cqs.__file__).parents[1])
     if root in (*site.getsitepackages(), site.getusersitepackages()):
         return dict(os.environ)
@@ -40,7 +40,8 @@ def build_environment() -> dict[str, str]:
 
 
 class Child:
-    """One such process, from start to exit. Belongs to the running event loop."""
+    """Runs a Python module as a child process, and exchanges frames with it over a socket. Belongs to the running event
+    loop."""
 
     def __init__(
         self,
@@ -112,7 +113,7 @@ class Child:
     async def close(self, wait_s_max: float) -> None:
         """Closes the socket and waits for the child to exit; kills it after `wait_s_max`. Raises
         subprocess.TimeoutExpired if even that fails."""
-        self._let_go()
+        self._close_socket()
         try:
             await asyncio.to_thread(self._process.wait, wait_s_max)
         except subprocess.TimeoutExpired:
@@ -150,7 +151,7 @@ class Child:
         except OSError:
             data = b""
         if not data:
-            self._let_go()
+            self._close_socket()
             self._process.kill()
             self._ended(self._process.wait())
             return
@@ -158,7 +159,7 @@ class Child:
         for frame in take_frames(self._in):
             self._heard(frame)
 
-    def _let_go(self) -> None:
+    def _close_socket(self) -> None:
         self._loop.remove_reader(self._link.fileno())
         self._loop.remove_writer(self._link.fileno())
         self._link.close()

@@ -23,19 +23,19 @@ Result = TypeVar("Result")
 
 
 class Coalescer:
-    """Belongs to one event loop. Needs no task."""
+    """Joins concurrent calls with the same key into one batch. It belongs to one event loop, and needs no task."""
 
     def __init__(self, items_max: int = ITEMS_MAX) -> None:
-        """Calls are joined up to so many items; 0 = never."""
+        """Calls are joined up to `items_max` items. With 0, none are joined."""
         self._items_max = items_max
         self._open: dict[Hashable, _Group] = {}
 
     async def call(
         self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]], size: int = 0
     ) -> tuple[Result, int]:
-        """The result of a run with these items, and where they begin among its items. The `run` of any call with this
-        key may be used. Raises what it raises. A run is cancelled only when all its calls are. `size`: the bytes of
-        the items; calls are joined up to BYTES_MAX."""
+        """Runs the items in a batch with those of concurrent calls. Returns the batch's result, and the index at which
+        these items begin in it. The `run` of any call with this key may be used. Raises what it raises. A run is
+        cancelled only when all its calls are. `size` is the bytes of the items; calls are joined up to BYTES_MAX."""
         group, loop = self._open.get(key), asyncio.get_running_loop()
         if group is not None and len(group.items) + len(items) <= self._items_max and group.size + size <= BYTES_MAX:
             group.size += size

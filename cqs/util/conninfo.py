@@ -13,7 +13,8 @@ _MISPLACED = re.compile(rf"(?:{_SECRET}|pwd)\s*=|://.*@", _FLAGS | re.IGNORECASE
 
 
 def split(text: str) -> dict[str, str]:
-    """The values by their keys, as libpq reads them; the keys are not checked. Raises ValueError, without the text.
+    """Returns the values by their keys, as libpq reads them; the keys are not checked. Raises ValueError, without the
+    text.
 
     Unlike libpq, it refuses an empty text, a last backslash that escapes nothing, and a password that has slipped into
     another value, which errors would show: `user= password=x` names the user "password=x"."""
@@ -31,5 +32,5 @@ def split(text: str) -> dict[str, str]:
 
 
 def remove_secrets(text: str) -> str:
-    """With empty values for the passwords and keys."""
+    """Returns the connection string with empty values for the passwords and keys."""
     return _SECRET_PAIR.sub(r"\1=''", text)

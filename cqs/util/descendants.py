@@ -26,6 +26,8 @@ _HAS_PROC = sys.platform == "linux"
 
 
 class Process(NamedTuple):
+    """Describes a process as the system lists it: its parent's id, its state letter and its start."""
+
     parent: int
     state: str
     started: str
@@ -33,8 +35,8 @@ class Process(NamedTuple):
 
 
 class Descendants:
-    """The processes that `root` starts from now on, and theirs, unless they start a session of their own. An orphan is
-    recognized if it has the mark in its environment, was given to `add`, or was seen by `look`."""
+    """Tracks the processes that `root` starts from now on, and theirs, unless they start a session of their own. An
+    orphan is recognized if it has the mark in its environment, was given to `add`, or was seen by `look`."""
 
     def __init__(self, root: int, mark: str) -> None:
         self._root, self._session = root, os.getsid(root)
@@ -46,7 +48,8 @@ class Descendants:
         self._known.update((pid, one.started) for one in read_processes(pid).values())
 
     def look(self) -> None:
-        """Cheap on Linux while there is nothing to see."""
+        """Remembers the present descendants, so that they are found as orphans too. It is cheap on Linux while there is
+        nothing to see."""
         lists = list(Path(f"/proc/{self._root}/task").glob("*/children")) if _HAS_PROC else []
         if self._known or not lists or {int(pid) for one in lists for pid in _read(one).split()} - {os.getpid()}:
             self._find(by_mark=False)
@@ -120,12 +123,12 @@ def _is_tracker(pid: int) -> bool:
 
 
 def is_stopped(pid: int) -> bool:
-    """By a signal such as SIGSTOP, or by a debugger."""
+    """Returns whether the process is suspended, by a signal such as SIGSTOP, or by a debugger."""
     return any(one.state in "Tt" for one in read_processes(pid).values())
 
 
 def read_processes(only: int | None = None) -> dict[int, Process]:
-    """All, or only that one if it exists."""
+    """Returns the machine's processes by id: all of them, or `only` that one if it exists."""
     if not _HAS_PROC:
         rows = _run_ps("-o", "pid=,ppid=,stat=,lstart=", f"-p{only}" if only else "-A").decode().splitlines()
         return {

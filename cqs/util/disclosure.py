@@ -33,7 +33,7 @@ _FORWARDED = (b"forwarded", b"x-real-ip", b"via")
 
 
 class HttpRequest(Protocol):
-    """The part of aiohttp's request that tells who sent it."""
+    """Describes the part of aiohttp's request that tells who sent it."""
 
     @property
     def remote(self) -> str | None: ...
@@ -45,28 +45,28 @@ class HttpRequest(Protocol):
 
 
 def redact_refusal(reason: str) -> str:
-    """A stranger's version of why a server does not serve; "" stays ""."""
+    """Returns a stranger's version of why a server does not serve; "" stays ""."""
     if reason.startswith(_ACTIVE):
         return f"{_ACTIVE}{ELSEWHERE}."
     return reason and next((one for one in _PUBLIC_OPENINGS if reason.startswith(one)), UNAVAILABLE)
 
 
 def may_see_details(request: HttpRequest, token: str = "") -> bool:
-    """Whether the request comes from this machine, or has the metrics token."""
+    """Returns whether the request comes from this machine, or has the metrics token."""
     own_address = (request.get_extra_info("sockname") or [""])[0]
     return has_token(request, token) or is_local(request.remote or "", request.raw_headers, own_address)
 
 
 def has_token(request: HttpRequest, token: str) -> bool:
-    """Whether this is the request's bearer token. Nobody has the empty one."""
+    """Returns whether this is the request's bearer token. Nobody has the empty one."""
     header = next((value for name, value in request.raw_headers if name.lower() == b"authorization"), b"")
     scheme, _, given = header.partition(b" ")
     return bool(token) and scheme.lower() == b"bearer" and hmac.compare_digest(given.strip(), token.encode())
 
 
 def is_local(peer: str, headers: Iterable[tuple[bytes, bytes]], own_address: str = "") -> bool:
-    """Whether a request came from loopback or `own_address`, through no proxy that identifies itself, and to a name
-    of this machine. The last keeps out a web page whose name was pointed here."""
+    """Returns whether a request came from loopback or `own_address`, through no proxy that identifies itself, and to a
+    name of this machine. The last keeps out a web page whose name was pointed here."""
     head = {name.lower(): value for name, value in headers}
     if any(name in _FORWARDED or name.startswith(b"x-forwarded-") for name in head):
         return False

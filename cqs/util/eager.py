@@ -19,14 +19,15 @@ from typing import Protocol
 
 
 class Run(Protocol):
-    """A coroutine that has started."""
+    """Lets the caller cancel a coroutine that `run_eagerly` has started."""
 
     def cancel(self) -> object:
         """Cancels what it awaits, and thereby the coroutine."""
 
 
 def run_eagerly(coroutine: Coroutine[object, None, None], loop: asyncio.AbstractEventLoop) -> Run:
-    """Runs it until it blocks or ends. An exception goes to the loop's exception handler; cancellation is silent."""
+    """Runs the coroutine now, until it blocks or ends. An exception goes to the loop's exception handler; cancellation
+    is silent."""
     if sys.version_info >= (3, 12):
         return asyncio.Task(coroutine, loop=loop, eager_start=True)
     driven = EagerRun(coroutine, loop)
@@ -35,7 +36,7 @@ def run_eagerly(coroutine: Coroutine[object, None, None], loop: asyncio.Abstract
 
 
 class EagerRun:
-    """One run, on Python 3.11."""
+    """Steps a coroutine without a task, on Python 3.11, which has no eager tasks."""
 
     __slots__ = ("_awaited", "_coroutine", "_loop")
 

@@ -24,14 +24,14 @@ class _Streak:
 
 
 class Failures:
-    """Failures in a row, by kind of work and by its subject, such as a queue."""
+    """Counts failures in a row, by kind of work and by its subject, such as a queue."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._streaks: dict[str, dict[str | int, _Streak]] = {}
 
     def record(self, work: str, subject: str | int, reason: str, retry_s: float = RETRY_S) -> None:
-        """`retry_s`: the work is tried again within this time, if it is still needed."""
+        """Counts one failure of work that is tried again within `retry_s`, if it is still needed."""
         now_s, streaks = self._now_s(), self._streaks.setdefault(work, {})
         streak = streaks.get(subject)
         if streak is None and len(streaks) >= SUBJECTS_MAX:
@@ -43,12 +43,12 @@ class Failures:
             streak.reason = streak.reason or reason
 
     def clear(self, work: str, subject: str | int) -> None:
-        """The work has succeeded."""
+        """Forgets the failures of work that has succeeded."""
         self._streaks.get(work, {}).pop(subject, None)
 
     def list_troubles(self) -> dict[str, str]:
-        """A sentence for each kind of work that keeps failing. It names no subject, since /ready needs no login.
-        Forgets what is over."""
+        """Returns a sentence for each kind of work that keeps failing. It names no subject, since /ready needs no
+        login. Forgets what is over."""
         now_s, troubles = self._now_s(), {}
         for work, streaks in self._streaks.items():
             self._streaks[work] = kept = {subject: one for subject, one in streaks.items() if one.ends_s > now_s}

@@ -37,14 +37,15 @@ class _Waiter(NamedTuple):
 
 @dataclass(slots=True)
 class _Line:
-    """Exists only while it has waiters."""
+    """Holds the waiters of one key, and exists only while it has waiters."""
 
     since_tick: int
     waiters: deque[_Waiter] = field(default_factory=deque)
 
 
 class FairSemaphore:
-    """Belongs to one event loop. Needs no task. `free` is negative if permits were resized beyond the capacity."""
+    """Shares a capacity, such as bytes of memory, fairly among keys, which hold it through a `Permit`. It belongs to
+    one event loop, and needs no task. `free` is negative if permits were resized beyond the capacity."""
 
     def __init__(self, capacity: int, burst_s: float) -> None:
         self.capacity = self.free = capacity
@@ -59,6 +60,7 @@ class FairSemaphore:
         self._is_ticking = False
 
     def has_line(self, key: Hashable) -> bool:
+        """Returns whether anybody of this key is in line."""
         return key in self._lines
 
     def tick(self) -> None:
@@ -114,7 +116,8 @@ class FairSemaphore:
         return True
 
     def _find_first(self, key: Hashable) -> _Waiter | None:
-        """Drops those at the front that no longer wait, and the line if none is left."""
+        """Returns the key's first waiter, or None. Drops those at the front that no longer wait, and the line if none
+        is left."""
         line = self._lines.get(key)
         if line is None:
             return None
@@ -128,8 +131,8 @@ class FairSemaphore:
 
 
 class Permit:
-    """One holder's part of a semaphore; empty at first. The holder ends with `resize(0)`, also after a failed or
-    cancelled `wait`."""
+    """A permit is one holder's part of a semaphore, and is empty at first. The holder ends with `resize(0)`, also after
+    a failed or cancelled `wait`."""
 
     __slots__ = ("_semaphore", "key", "size")
 
@@ -150,7 +153,7 @@ class Permit:
         return True
 
     async def wait(self, size: int) -> None:
-        """Fills it in its turn, after `try_acquire` has failed. Raises Overloaded."""
+        """Fills the permit in its turn, after `try_acquire` has failed. Raises Overloaded."""
         semaphore = self._semaphore
         semaphore.waiting_count += 1
         try:

@@ -60,15 +60,16 @@ def sync(folder: Path) -> None:
 
 
 def give_to_owner(folder: Path, *paths: Path) -> None:
-    """What a command under `sudo` creates in a server's folder must be usable by the server. Does nothing for another
-    user than root. Raises OSError."""
+    """Gives the paths to the folder's owner. What a command under `sudo` creates in a server's folder must be usable by
+    the server. Does nothing for another user than root. Raises OSError."""
     if os.geteuid() == 0 and (owner := folder.stat()).st_uid != 0:
         for path in paths:
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 def list_root_only(folder: Path) -> list[Path]:
-    """The files in another user's folder that only root can use, without links to files elsewhere. Raises OSError."""
+    """Returns the files in another user's folder that only root can use, without links to files elsewhere. Raises
+    OSError."""
     if not folder.is_dir() or folder.stat().st_uid == 0:
         return []
     found = []
@@ -81,5 +82,6 @@ def list_root_only(folder: Path) -> list[Path]:
 
 
 def readable(path: Path) -> str:
-    """The path as text, with bytes that are not valid Unicode escaped: a path may contain them, a response may not."""
+    """Returns the path as text, with bytes that are not valid Unicode escaped: a path may contain them, a response may
+    not."""
     return os.fsencode(path).decode(errors="backslashreplace")

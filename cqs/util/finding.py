@@ -10,7 +10,8 @@ from cqs.util.plural import counted
 
 
 class Level(StrEnum):
-    """The severity. ERROR: the server would not start, could not serve with it, or would lose messages."""
+    """Grades a finding by its severity. ERROR means that the server would not start, could not serve with it, or would
+    lose messages."""
 
     OK = "ok"
     WARNING = "warning"
@@ -19,7 +20,8 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`part`: what was checked, such as `redis 10.0.0.1:6379`. `to_do` is empty if there is nothing to do."""
+    """Holds the result of one of the doctor's checks. `part` is what was checked, such as `redis 10.0.0.1:6379`.
+    `to_do` is empty if there is nothing to do."""
 
     level: Level
     part: str
@@ -40,20 +42,20 @@ def error(part: str, text: str, to_do: str) -> Finding:
 
 
 def as_text(findings: Sequence[Finding]) -> str:
-    """One line per finding, with what to do below it, and the totals at the end."""
+    """Returns one line per finding, with what to do below it, and the totals at the end."""
     lines: list[str] = []
     for one in findings:
         lines.append(f"{one.level.value:8} {one.part}: {one.text}")
         if one.to_do:
             lines.append(f"{'':8} -> {one.to_do}")
     errors, warnings = [sum(one.level is level for one in findings) for level in (Level.ERROR, Level.WARNING)]
-    told = f"{counted(errors, 'error')}, {counted(warnings, 'warning')}."
-    lines.append(told if errors or warnings else "All is well.")
+    totals = f"{counted(errors, 'error')}, {counted(warnings, 'warning')}."
+    lines.append(totals if errors or warnings else "All is well.")
     return "\n".join(lines)
 
 
 def as_json(findings: Sequence[Finding]) -> dict[str, object]:
-    """`is_well` and the findings, for programs."""
+    """Returns `is_well` and the findings, for programs."""
     return {
         "is_well": is_well(findings),
         "findings": [asdict(one) | {"level": one.level.value} for one in findings],
@@ -61,7 +63,7 @@ def as_json(findings: Sequence[Finding]) -> dict[str, object]:
 
 
 def is_well(findings: Sequence[Finding]) -> bool:
-    """Whether there is no ERROR."""
+    """Returns whether there is no ERROR."""
     return all(one.level is not Level.ERROR for one in findings)
 
 
@@ -72,11 +74,11 @@ AHEAD_MS_WRONG = 10_000
 
 
 def check_clock(part: str, ahead_ms: float) -> Iterator[Finding]:
-    """A finding if the clock of `part` is off."""
+    """Yields a finding if the clock of `part` is off."""
     if abs(ahead_ms) <= AHEAD_MS_MAX:
         return
     side = "ahead of" if ahead_ms > 0 else "behind"
-    say = error if abs(ahead_ms) >= AHEAD_MS_WRONG else warning
-    yield say(
+    make_finding = error if abs(ahead_ms) >= AHEAD_MS_WRONG else warning
+    yield make_finding(
         part, f"its clock is {abs(ahead_ms) / 1_000:.1f} s {side} this machine's", "run chrony or ntpd on both machines"
     )

@@ -9,7 +9,7 @@ _LENGTH = struct.Struct("<Q")
 
 
 def framed(data: bytes) -> bytes:
-    """The data as one frame."""
+    """Returns the data as one frame."""
     return _LENGTH.pack(len(data)) + data
 
 

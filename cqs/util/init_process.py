@@ -1,5 +1,6 @@
-"""Process 1 of a container gets no signal that it has no handler for, can't be killed from inside, inherits every
-orphan, and takes all processes with it when it ends. So no command runs as process 1:
+"""Provides a minimal init process for containers. Process 1 of a container gets no signal that it has no handler for,
+can't be killed from inside, inherits every orphan, and takes all processes with it when it ends. So no command runs as
+process 1:
 
     process 1 ── forks ──► the command, an ordinary process
         └── forwards signals, reaps orphans, and exits with the command's code
@@ -18,7 +19,8 @@ _SI_KERNEL = 0x80
 
 
 def leave_process_1() -> None:
-    """In process 1, returns only in a child. Call it before any thread starts, and before slow imports."""
+    """Forks if this is process 1, and then returns only in the child, while the parent acts as init. Call it before any
+    thread starts, and before slow imports."""
     if sys.platform != "linux" or os.getpid() != 1:
         return
     from_terminal = {signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH}

@@ -1,4 +1,4 @@
-"""Ctrl-C while a command's modules are imported."""
+"""Handles Ctrl-C while a command's modules are imported."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ INTERRUPTED = 130
 
 @contextmanager
 def loading() -> Iterator[None]:
-    """Meanwhile Ctrl-C ends the process at once, without a word: nothing has begun that must be tidied up, and an
-    exception would be printed where nobody handles it, or lost in a finalizer. Where SIGINT is ignored, as under `nohup
-    … &`, it remains so."""
+    """Makes Ctrl-C within the block end the process at once, without a word: nothing has begun that must be tidied up,
+    and an exception would be printed where nobody handles it, or lost in a finalizer. Where SIGINT is ignored, as under
+    `nohup … &`, it remains so."""
     before = signal.getsignal(signal.SIGINT)
     if before is not signal.default_int_handler:
         yield

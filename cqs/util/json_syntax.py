@@ -18,8 +18,8 @@ _SPACE = " \t\n"
 
 
 def find_mistake(text: str) -> str:
-    """The first mistake, as "line 2, column 7: …", counted in characters from 1; "" if there is none, or if the text
-    is too deep to tell. Repeats nothing of the text."""
+    """Returns the first mistake, as "line 2, column 7: …", counted in characters from 1; "" if there is none, or if the
+    text is too deep to tell. Repeats nothing of the text."""
     text = normalize_line_ends(text)
     if not (found := _locate(text)):
         return ""
@@ -29,7 +29,7 @@ def find_mistake(text: str) -> str:
 
 
 def find_mistake_in_line(text: str) -> str:
-    """As `find_mistake`, for one of JSON lines: "column 7: …"."""
+    """Returns the first mistake in a single line of JSON as "column 7: …", and is otherwise like `find_mistake`."""
     found = _locate(text)
     return f"column {found[0] + 1}: {found[1]}" if found else ""
 
@@ -43,7 +43,7 @@ def check_policies(attributes: Mapping[str, str]) -> None:
 
 
 def _locate(text: str) -> tuple[int, str] | None:
-    """The offset and the cause, which are the same in every version of Python."""
+    """Returns the offset and the cause of the first mistake, which are the same in every version of Python."""
     try:
         json.loads(text, parse_int=str)
     except RecursionError:

@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 
 class KeyedLocks:
-    """Belongs to one event loop."""
+    """Hands out one lock for each key, and forgets a lock that nobody uses. Belongs to one event loop."""
 
     def __init__(self) -> None:
         self._locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()

@@ -27,7 +27,7 @@ def parse_hosts(text: str) -> tuple[tuple[str, ...], int | None]:
 
 
 def with_port(host: str, port: int) -> str:
-    """What `parse_hosts` reads."""
+    """Formats a host and port as `parse_hosts` reads them."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -56,7 +56,8 @@ _WITH_PORT = re.compile(r"\s*(?:\[([^][]*)\](?::[0-9]+)?|([^][:]*):[0-9]+)\s*")
 
 
 def parse_address(text: str) -> Address | None:
-    """The address, without its zone; an IPv4-mapped IPv6 address as IPv4. None if the text is not an address."""
+    """Returns the address, without its zone; an IPv4-mapped IPv6 address as IPv4. None if the text is not an
+    address."""
     try:
         found = ip_address(text.strip().partition("%")[0])
     except ValueError:
@@ -65,13 +66,13 @@ def parse_address(text: str) -> Address | None:
 
 
 def is_trusted(address: Address | None, proxies: Sequence[Network]) -> bool:
-    """Whether it is a trusted proxy's."""
+    """Returns whether it is a trusted proxy's."""
     return address is not None and any(address in network for network in proxies)
 
 
 def find_client(peer: str, hops: str, proxies: Sequence[Network]) -> Address | None:
-    """The last address that is not a trusted proxy's, or the first of HOPS_MAX; None when it is unknown. `hops`: all
-    lines of X-Forwarded-For, joined by commas; "" = there are none."""
+    """Returns the client's address: the last that is not a trusted proxy's, or the first of HOPS_MAX, or None if it is
+    unknown. `hops` has all lines of X-Forwarded-For, joined by commas, and may be empty."""
     source = parse_address(peer)
     for hop in reversed(hops.split(",")[-HOPS_MAX:] if hops.strip() else []):
         if not is_trusted(source, proxies):

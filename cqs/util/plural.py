@@ -4,10 +4,11 @@ from __future__ import annotations
 
 
 def plural(count: float, one: str, many: str = "") -> str:
-    """The noun, or noun and verb, in the form that fits the number; `many`: a plural that does not just add an s."""
+    """Returns the noun, or noun and verb, in the form that fits the number; `many`: a plural that does not just add an
+    s."""
     return one if count == 1 else many or f"{one}s"
 
 
 def counted(count: int, one: str, many: str = "") -> str:
-    """The number and its noun."""
+    """Returns the number and its noun."""
     return f"{count} {plural(count, one, many)}"

@@ -16,8 +16,8 @@ from cqs.util.files import lock, sync
 
 
 def is_private(status: os.stat_result) -> bool:
-    """Whether only its owner can access it, or it belongs to root and a group may read it, which is how Kubernetes and
-    systemd pass secrets to a server that does not run as root (PostgreSQL's rule for keys)."""
+    """Returns whether only its owner can access it, or it belongs to root and a group may read it, which is how
+    Kubernetes and systemd pass secrets to a server that does not run as root (PostgreSQL's rule for keys)."""
     shared = status.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
     return not shared or (status.st_uid == 0 and shared == stat.S_IRGRP)
 
@@ -62,6 +62,7 @@ def replacing(path: Path) -> Iterator[BinaryIO]:
 
 
 def _hold(file: BinaryIO, path: Path) -> None:
-    """The other process may also have renamed or removed the file since it was opened here."""
+    """Locks the file, or raises CqsError if another process is writing it. The other process may also have renamed or
+    removed the file since it was opened here."""
     if not lock(file.fileno()) or not os.path.samestat(os.fstat(file.fileno()), path.stat()):
         raise CqsError(f"another process is writing {path}")

@@ -37,7 +37,7 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 class Unresolved(OSError):
-    """No address of the host is known."""
+    """Raised when no address of the host is known."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
@@ -57,7 +57,8 @@ class _Name:
 
 
 class Resolver:
-    """For any thread and event loop. A host that is an address stands for itself."""
+    """Looks up host names, and falls back on their last addresses while DNS is slow or fails. Any thread and event loop
+    may use it. A host that is an address stands for itself."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -65,7 +66,8 @@ class Resolver:
         self._lock = threading.RLock()
 
     async def resolve(self, host: str, first_s: float = FIRST_S) -> tuple[str, ...]:
-        """At least one address. Waits until the name's first look-up is `first_s` old. Raises Unresolved."""
+        """Returns the host's addresses, at least one. Waits until the name's first look-up is `first_s` old. Raises
+        Unresolved."""
         if parse_address(host):
             return (host,)
         name, look_up, wait_s = self._ask(host, first_s)
@@ -78,7 +80,7 @@ class Resolver:
         return self._get_addresses(name)
 
     def resolve_blocking(self, host: str) -> tuple[str, ...]:
-        """As `resolve`, outside the event loop."""
+        """Returns the host's addresses as `resolve` does, but blocks, so it is for use outside the event loop."""
         if parse_address(host):
             return (host,)
         name, look_up, wait_s = self._ask(host, FIRST_S)
@@ -86,17 +88,19 @@ class Resolver:
         return self._get_addresses(name)
 
     def keep(self, hosts: Iterable[str]) -> None:
-        """Begins to look them up, and counts them as in use for good: a replica may first be needed without DNS."""
+        """Begins to look up the hosts, and counts them as in use for good: a replica may first be needed without
+        DNS."""
         for host in hosts:
             if not parse_address(host):
                 self._ask(host, 0)[0].is_kept = True
 
     def list_failures(self) -> dict[str, str]:
-        """By name in use, why its last look-up has failed."""
+        """Returns the names in use whose last look-up has failed, each with the reason."""
         return {host: name.failure for host, name in self._list_used().items() if name.failure}
 
     def explain_stale(self, host: str) -> str:
-        """A clause for the error of a connection, if it went to an address that DNS has not confirmed; else ""."""
+        """Returns a clause for the error of a connection, if it went to an address that DNS has not confirmed; else
+        ""."""
         name = self._names.get(host)
         if name is None or not (name.failure and name.addresses):
             return ""
@@ -128,7 +132,7 @@ class Resolver:
             return name.addresses
 
     def _ask(self, host: str, first_s: float) -> tuple[_Name, futures.Future[None], float]:
-        """The name, its look-up, and the seconds to wait for that."""
+        """Returns the name, its look-up, and the seconds to wait for that."""
         with self._lock:
             names = self._names
             if host not in names and len(names) >= NAMES_MAX:
@@ -161,7 +165,7 @@ class Resolver:
 
 
 def _ask_system(host: str) -> tuple[str, ...]:
-    """In the system's order of preference. A link-local address has its zone."""
+    """Returns the host's addresses, in the system's order of preference. A link-local address has its zone."""
     found = [place for *_, place in socket.getaddrinfo(host, None, socket.AF_UNSPEC, socket.SOCK_STREAM)]
     return tuple(dict.fromkeys(f"{one[0]}%{one[3]}" if len(one) == 4 and one[3] else str(one[0]) for one in found))
 
@@ -173,8 +177,8 @@ RESOLVER = Resolver(SystemClock())
 async def connect_first(
     addresses: Sequence[str], make_protocol: Callable[[], P], host: str, port: int, ssl: SSLContext | None = None
 ) -> tuple[asyncio.Transport, P]:
-    """The loop's `create_connection` to the first of the host's addresses that accepts. TLS verifies the host's name.
-    Raises an SSLError at once, and else the last address's OSError."""
+    """Connects, as the loop's `create_connection` does, to the first of the host's addresses that accepts. TLS verifies
+    the host's name. Raises an SSLError at once, and else the last address's OSError."""
     loop, failures = asyncio.get_running_loop(), list[OSError]()
     for address in addresses:
         try:

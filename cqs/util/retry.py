@@ -17,7 +17,8 @@ _log = structlog.get_logger("cqs.retry")
 
 
 async def retry_forever(clock: Clock, what: str, call: Callable[[], Awaitable[_T]]) -> _T:
-    """The result of `call`, which must be idempotent: retried with exponential backoff until it raises no CqsError."""
+    """Repeats `call` with exponential backoff until it raises no CqsError, and returns its result. It must be
+    idempotent."""
     retry_ms = RETRY_MIN_MS
     while True:
         try:
@@ -29,5 +30,5 @@ async def retry_forever(clock: Clock, what: str, call: Callable[[], Awaitable[_T
 
 
 def back_off(retry_ms: int) -> int:
-    """The next backoff delay."""
+    """Returns the next backoff delay."""
     return min(2 * retry_ms, RETRY_MAX_MS)

@@ -22,11 +22,12 @@ _NAME_BYTES_MAX = len("/redis.sock")
 
 
 class Scratch:
-    """A new folder, and the lock on it. `prefix` says what it is for; only this class may make folders that begin so,
-    because those without a lock are removed."""
+    """Owns a temporary folder, and holds the lock that shows it to be in use. `prefix` says what it is for; only this
+    class may make folders that begin so, because those without a lock are removed."""
 
     def __init__(self, prefix: str) -> None:
-        """Raises CannotStart if Unix sockets can't be made in it, because its path is too long; OSError."""
+        """Removes leftovers, and creates the folder. Raises CannotStart if Unix sockets can't be made in it, because
+        its path is too long; OSError."""
         _remove_leftovers(prefix)
         while True:
             self.path = Path(tempfile.mkdtemp(prefix=prefix))
@@ -48,7 +49,7 @@ class Scratch:
 
 
 def _remove_leftovers(prefix: str) -> None:
-    """Those of this user alone. Never raises OSError."""
+    """Removes this user's unlocked folders with the prefix. Never raises OSError."""
     with suppress(OSError):
         for path in Path(tempfile.gettempdir()).glob(f"{prefix}*"):
             with suppress(OSError):

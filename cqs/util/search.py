@@ -14,8 +14,8 @@ _LONG_RUN_OF_MARKS = re.compile(r"([^\w\x00-\x7f]{30})")
 
 
 def contains(text: str, wanted: str) -> bool:
-    r"""Whether `wanted` is in the text, ignoring case and the composition of letters, as the text is written or with
-    its JSON escapes decoded: "müller" is in "M\u00fcller"."""
+    r"""Returns whether `wanted` is in the text, ignoring case and the composition of letters, as the text is written or
+    with its JSON escapes decoded: "müller" is in "M\u00fcller"."""
     wanted = _fold_wanted(wanted)
     for _ in range(_NESTING_MAX):
         if wanted in _fold(text):
@@ -27,8 +27,8 @@ def contains(text: str, wanted: str) -> bool:
 
 
 def compose(text: str) -> str:
-    """The text in Unicode's NFC. Normalizing a run of combining marks takes quadratic time, so it is done in parts of
-    30, the longest run of a stream-safe text (UAX #15)."""
+    """Returns the text in Unicode's NFC. Normalizing a run of combining marks takes quadratic time, so it is done in
+    parts of 30, the longest run of a stream-safe text (UAX #15)."""
     if text.isascii():
         return text
     return "".join(unicodedata.normalize("NFC", part) for part in _LONG_RUN_OF_MARKS.split(text))

@@ -78,7 +78,7 @@ def raise_open_files_limit() -> None:
 
 
 def read_resident_bytes() -> int:
-    """This process's memory; where the system does not report it, its peak."""
+    """Returns this process's memory; where the system does not report it, its peak."""
     try:
         return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
     except (OSError, ValueError, IndexError):
@@ -86,7 +86,7 @@ def read_resident_bytes() -> int:
 
 
 def read_available_bytes() -> int | None:
-    """The memory that the machine can still give; None where the system does not report it."""
+    """Returns the memory that the machine can still give; None where the system does not report it."""
     try:
         lines = Path("/proc/meminfo").read_text().splitlines()
     except OSError:
@@ -123,7 +123,7 @@ def restore_priority(pid: int) -> None:
 
 
 def end_with_parent() -> None:
-    """This process gets SIGTERM when its present parent ends, even if that is killed."""
+    """Makes this process get SIGTERM when its present parent ends, even if that is killed."""
     if _prctl is not None:
         _prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     else:

@@ -33,9 +33,9 @@ _running: ContextVar[tuple[Failures, str] | None] = ContextVar("background work"
 
 
 def report_failure(error: Exception, queue: str | int = "", *, retry_s: float = RETRY_S) -> str:
-    """Returns a reason that may be logged. An error that is no CqsError is logged here, with where it was raised but
-    without its text, which may hold a body. `queue` is a name or a storage id. `retry_s`: the work is tried again
-    within this time."""
+    """Records a failure of the current background work, and returns a reason that may be logged. An error that is no
+    CqsError is logged here, with where it was raised but without its text, which may hold a body. `queue` is a name or
+    a storage id. `retry_s`: the work is tried again within this time."""
     if not isinstance(error, CqsError):
         _log.error("unexpected_error", queue=queue, exc_info=error)
     return _record(error, queue, retry_s)
@@ -50,7 +50,8 @@ def report_success(queue: str | int = "") -> None:
 
 
 def _record(error: Exception, subject: str | int, retry_s: float = RETRY_S) -> str:
-    """A plain CacheUnavailable does not count: that cache is reported by itself, or is another data centre's."""
+    """Counts a failure for the current task's work, and returns its reason. A plain CacheUnavailable does not count:
+    that cache is reported by itself, or is another data centre's."""
     reason = str(error) if isinstance(error, CqsError) else f"unexpected {type(error).__name__}"
     if (running := _running.get()) and type(error) is not CacheUnavailable:
         failures, work = running
@@ -59,7 +60,8 @@ def _record(error: Exception, subject: str | int, retry_s: float = RETRY_S) -> s
 
 
 def _follow(work: Coroutine[object, object, None], failures: Failures | None) -> Coroutine[object, object, None]:
-    """Returns the work. From now on, what the current task and its new children report counts for it."""
+    """Makes this the work under whose name failures are counted, and returns it. From now on, what the current task and
+    its new children report counts for it."""
     if failures is not None and inspect.iscoroutine(work):
         _running.set((failures, PurePath(work.cr_code.co_filename).stem.replace("_", " ")))
     return work
@@ -83,7 +85,7 @@ def _find_first(error: Exception) -> Exception:
 
 
 class Background:
-    """A bounded set of tasks that run on the event loop it is used from."""
+    """Runs work that may outlast its request, in a bounded set of tasks on the caller's event loop."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
@@ -104,8 +106,8 @@ class Background:
         self._next_turns()
 
     async def wait_for(self, name: str, work: Coroutine[object, object, None], wait_s: float) -> bool:
-        """Whether the work finished, or failed, within `wait_s`; otherwise it continues without the caller. With
-        TASKS_MAX running it is not started."""
+        """Starts the work, and returns whether it finished, or failed, within `wait_s`; otherwise it continues without
+        the caller. With TASKS_MAX running it is not started."""
         if len(self._tasks) >= TASKS_MAX:
             work.close()
             _log.warning("background_work_dropped", work=name)

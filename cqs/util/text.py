@@ -21,17 +21,18 @@ _GZIP_MAGIC = b"\x1f\x8b"
 
 
 def read_text(path: Path) -> str:
-    """The file's text. Raises OSError if the file can't be read."""
+    """Returns the file's text. Raises OSError if the file can't be read."""
     return decode_text(path.read_bytes(), str(path))
 
 
 def decode_text(data: bytes, name: str) -> str:
-    """The text of `data`. `name` says in an error where it came from."""
+    """Returns the text of `data`. `name` says in an error where it came from."""
     return "".join(_decode(BytesIO(data), name)).replace("\r\n", "\n")
 
 
 def normalize_line_ends(text: str) -> str:
-    """With LF for CRLF and for a lone CR. For formats in which a CR is never content, unlike a message's body."""
+    """Returns the text with LF for CRLF and for a lone CR. For formats in which a CR is never content, unlike a
+    message's body."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -78,7 +79,8 @@ def _decode(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
 
 
 def _detect_encoding(head: bytes, name: str) -> str:
-    """Without a byte order mark, UTF-16 shows in the zero byte of a first character from Latin-1."""
+    """Returns the encoding that the first bytes show. Without a byte order mark, UTF-16 shows in the zero byte of a
+    first character from Latin-1."""
     if head.startswith(_GZIP_MAGIC):
         raise UnreadableText(name, 1, "it is compressed", "Unpack it with gunzip")
     if head.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)) or b"\0\0\0" in head[:_HEAD_BYTES]:

@@ -26,8 +26,8 @@ class TokenBuckets:
         return len(self._full_ms)
 
     def take(self, key: str, now_ms: int) -> int:
-        """0: a token was taken. Otherwise the milliseconds until one is available, at least 1; nothing was taken. After
-        the clock is set back, nobody waits for longer than with an empty bucket."""
+        """Takes a token from the key's bucket, and returns 0. If there is none, returns the milliseconds until one is
+        available, at least 1. After the clock is set back, nobody waits for longer than with an empty bucket."""
         full_ms = self._full_ms.pop(key, 0.0)
         full_ms = min(max(full_ms, now_ms), now_ms + self._span_ms) + self._period_ms
         wait_ms = full_ms - now_ms - self._span_ms

@@ -13,8 +13,8 @@ _UNQUOTED = re.compile(r"\s*([\w-]+)\s*=\s*[^\s\"'\[{=#]")
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Raises ValueError with the place, and with the cause if it is a usual one. The error repeats no value, which may
-    be a secret."""
+    """Parses a TOML document with any kind of line ends. Raises ValueError with the place, and with the cause if it is
+    a usual one. The error repeats no value, which may be a secret."""
     text = normalize_line_ends(text)
     try:
         return tomllib.loads(text)
