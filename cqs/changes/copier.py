@@ -24,7 +24,8 @@ OVERLAP_MS = 60_000
 
 
 class ChangeCopier:
-    """`trouble` says why the last copy failed."""
+    """Copies new lines of this server's change log into the table of its pair. `trouble` says why the last copy
+    failed."""
 
     def __init__(self, directory: Path, borrow: Callable[[], AbstractAsyncContextManager[ChangeTable | None]]) -> None:
         self._directory, self._borrow = directory, borrow
@@ -43,7 +44,8 @@ class ChangeCopier:
             await asyncio.sleep(COPY_S)
 
     async def copy(self) -> None:
-        """Does nothing unless a line has been written. Raises OSError, StoreUnavailable, OutcomeUnknown."""
+        """Adds the recent lines to the table, if any was written since the last copy. Raises OSError, StoreUnavailable,
+        OutcomeUnknown."""
         state, rows = await asyncio.to_thread(self._read_new)
         if rows:
             async with self._borrow() as table:
@@ -53,7 +55,7 @@ class ChangeCopier:
         self._copied = state
 
     def _read_new(self) -> tuple[tuple[int, int] | None, list[tuple[int, str]]]:
-        """The lines come oldest first."""
+        """Returns the current file's inode and size, and the lines to copy, oldest first."""
         if not (current := find_current(self._directory)).exists():
             return None, []
         status, since_ms = current.stat(), 0

@@ -50,7 +50,7 @@ T = TypeVar("T")
 
 
 class Via(StrEnum):
-    """How a change reached the server."""
+    """Names how a change reached the server."""
 
     CONSOLE = "console"
     API = "api"
@@ -61,7 +61,7 @@ class Via(StrEnum):
 
 
 class Actor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who makes a change."""
+    """Identifies who makes a change, from which address and with which key."""
 
     who: str
     role: str = ""
@@ -74,7 +74,7 @@ class Actor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
-    """One change, or an attempted one."""
+    """Holds one line of the log: a change or an attempted one, with its actor."""
 
     at_ms: int
     action: str
@@ -82,7 +82,7 @@ class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
     """What was changed: a queue's ARN, a user's name …"""
     detail: str = ""
     error: str = ""
-    """"" = it was done."""
+    """Why it failed, or "" if it was done."""
 
     def matches(self, words: list[str]) -> bool:
         actor = f"{self.who} {self.role} {self.address} {self.key_id} {self.via}"
@@ -90,13 +90,13 @@ class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
         return all(word in text for word in words)
 
     def is_of(self, account: str) -> bool:
-        """Whether it was done by a user of the account, or to one of its queues."""
+        """Returns whether it was done by a user of the account, or to one of its queues."""
         is_queue = self.target.startswith((f"{account}/", "arn:"))
         return self.account == account or (is_queue and account in self.target.split("/")[0].split(":"))
 
 
 class ChangeQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """What to search for; "" and 0 = anything."""
+    """Selects lines of the log. A field that has its default matches any line."""
 
     account: str = ""
     """Only what concerns this account."""
@@ -121,7 +121,8 @@ class ChangeQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ChangeLog:
-    """Belongs to one event loop; files are accessed in threads, one access at a time."""
+    """Records changes durably, and searches them. Belongs to one event loop; files are accessed in threads, one access
+    at a time."""
 
     def __init__(
         self,
@@ -138,7 +139,7 @@ class ChangeLog:
         self._recent: deque[ChangeRecord] = deque(maxlen=LINES_MAX)
         self._lock = asyncio.Lock()
         self.trouble = ""
-        """Why the last write failed, as a sentence; "" = it did not."""
+        """Why the last write failed, as a sentence, or "" if it did not."""
 
     @property
     def where(self) -> str:
@@ -163,12 +164,12 @@ class ChangeLog:
         return await asyncio.ensure_future(run())  # A request may have no task, and so no context of its own.
 
     async def write(self, actor: Actor, action: str, *changes: Change) -> None:
-        """As `add`, one line for each change."""
+        """Adds a line for each change, with the actor, the action and the present time; see `add`."""
         common = {**msgspec.structs.asdict(actor), "at_ms": self._clock.now_ms(), "action": action}
         await self.add(*(ChangeRecord(**common, **change._asdict()) for change in changes))
 
     async def add(self, *lines: ChangeRecord) -> None:
-        """Durable when it returns; concurrent calls share a sync. Never raises: a full disk must not keep an
+        """Appends the lines durably; concurrent calls share a sync. Never raises: a full disk must not keep an
         administrator from freeing space."""
         kept = [_cut(line) for line in lines]
         for line in kept:
@@ -195,8 +196,8 @@ class ChangeLog:
                 self._log.error("change_not_shared", reason=str(error))
 
     async def find(self, query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:
-        """The newest matching lines, newest first, and whether there are more. Scans at most SCAN_MAX lines. Raises
-        StoreUnavailable."""
+        """Returns the newest matching lines, newest first, and whether there are more. Scans at most SCAN_MAX lines.
+        Raises StoreUnavailable."""
         search = _Search(query, limit)
         if self._table is not None:
             async for page in self._table.scan():
@@ -211,12 +212,12 @@ class ChangeLog:
 
 
 def to_row(line: ChangeRecord) -> tuple[int, str]:
-    """For a `ChangeTable`."""
+    """Returns a line's time and JSON, as a `ChangeTable` stores them."""
     return line.at_ms, msgspec.json.encode(line).decode()
 
 
 def find_current(directory: Path) -> Path:
-    """The file that gets new lines."""
+    """Returns the file that gets new lines."""
     return _file(directory, 0)
 
 
@@ -262,7 +263,8 @@ def _rotate(directory: Path) -> None:
 
 
 def _write(descriptor: int, content: bytes) -> None:
-    """Durable when it returns. Also raises OSError when only a part fitted; the next line is then separated from it."""
+    """Writes the content, and syncs it. Also raises OSError when only a part fitted; the next line is then separated
+    from it."""
     if os.write(descriptor, content) < len(content):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     system.sync(descriptor)
@@ -278,7 +280,7 @@ def _search_files(directory: Path, search: _Search) -> None:
 
 
 def read_newest_first(directory: Path) -> Iterator[ChangeRecord]:
-    """Hold the directory's lock."""
+    """Yields the readable lines of all files, the newest first. The caller must hold the directory's lock."""
     for number in range(FILES_MAX):
         try:
             lines = _file(directory, number).read_bytes().splitlines()

@@ -23,7 +23,7 @@ _OLD_VALUE_MAX = 500
 
 
 class Change(NamedTuple):
-    """What was done to which object. `error` "" = it succeeded. No member may hold a secret."""
+    """Describes what was done to which object. `error` is empty if it succeeded. No member may hold a secret."""
 
     target: str = ""
     detail: str = ""
@@ -35,7 +35,8 @@ _collected: ContextVar[list[Change] | None] = ContextVar("changes", default=None
 
 @contextmanager
 def collect() -> Iterator[list[Change]]:
-    """What this task, and those that it starts, note within the block. Needs a task (see `cqs.util.eager`)."""
+    """Collects the changes that this task, and those that it starts, note within the block. Needs a task (see
+    `cqs.util.eager`)."""
     changes: list[Change] = []
     token = _collected.set(changes)
     try:
@@ -45,7 +46,7 @@ def collect() -> Iterator[list[Change]]:
 
 
 def note(target: str, detail: str, error: str = "") -> None:
-    """Notes a change. `detail` "" = there is nothing to tell."""
+    """Passes a change to the enclosing `collect`, if there is one. A change with an empty `detail` is left out."""
     changes = _collected.get()
     if changes is not None and detail:
         changes.append(Change(target, detail, error))
@@ -65,7 +66,7 @@ async def note_write(write: Awaitable[bool], *changes: Change) -> bool:
 
 
 def compare(before: Mapping[str, object], after: Mapping[str, object], prefix: str = "") -> Iterator[str]:
-    """`name=new (was old)` for each difference, and `-name (was old)` for what is gone."""
+    """Yields `name=new (was old)` for each difference, and `-name (was old)` for what is gone."""
     for name in {**before, **after}:
         if before.get(name) != after.get(name):
             text = f"{prefix}{name}={after[name]}" if name in after else f"-{prefix}{name}"
@@ -74,5 +75,6 @@ def compare(before: Mapping[str, object], after: Mapping[str, object], prefix: s
 
 
 def join(parts: Iterable[str]) -> str:
-    """One detail. Long parts come last, so that a policy does not push the others out of a line that is cut."""
+    """Joins the parts into the detail of one change. Long parts come last, so that a policy does not push the others
+    out of a line that is cut."""
     return ", ".join(sorted(parts, key=lambda part: len(part) > _OLD_VALUE_MAX))
