@@ -30,7 +30,8 @@ _log = structlog.get_logger("cqs.tracing")
 
 
 class Tracing:
-    """Wraps the parts of one server. `provider` decides where spans go."""
+    """Wraps a server's dispatcher, cache and store, so that their calls become spans. `provider` decides where spans
+    go."""
 
     def __init__(self, provider: TracerProvider) -> None:
         self._provider = provider
@@ -38,15 +39,15 @@ class Tracing:
         self.listener = TracingListener()
 
     def cache(self, cache: QueueCache) -> QueueCache:
-        """The cache with a span for each call."""
+        """Returns the cache with a span for each call."""
         return traced(cache, QueueCache, "cache", self._tracer)
 
     def store(self, store: Store) -> Store:
-        """The store with a span for each call."""
+        """Returns the store with a span for each call."""
         return traced(store, Store, "store", self._tracer)
 
     def dispatcher(self, *parts: object, **more: object) -> TracedDispatcher:
-        """A traced dispatcher; takes the arguments of `Dispatcher`."""
+        """Builds a traced dispatcher; takes the arguments of `Dispatcher`."""
         made = TracedDispatcher(*parts, **more)  # type: ignore[arg-type]
         made.trace_by(self._tracer)
         return made

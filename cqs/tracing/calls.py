@@ -19,17 +19,18 @@ SERVER_ERROR_MIN = 500
 
 
 class TracedDispatcher(Dispatcher):
-    """A dispatcher whose calls are spans."""
+    """Dispatches each API call within a span, whose parent is the caller's."""
 
     _tracer: Tracer
 
     def trace_by(self, tracer: Tracer) -> None:
-        """Call once, before the first request."""
+        """Sets the tracer that makes the spans. Call once, before the first request."""
         self._tracer = tracer
         self._record = self._record_call
 
     async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
-        """Runs in its own task: the current span is a context variable, and the fast path may have no context."""
+        """Answers the request within a span. It runs in its own task: the current span is a context variable, and the
+        fast path may have no context."""
         return await asyncio.ensure_future(self._traced(request, caller))
 
     async def _traced(self, request: Request, caller: Caller | None) -> Reply:
@@ -58,7 +59,7 @@ class TracedDispatcher(Dispatcher):
 
 
 def find_parent(head: Head) -> Context:
-    """The caller's span, if the request names one."""
+    """Returns the caller's span, if the request names one."""
     found = parse_traceparent(_text(head, b"traceparent")) or parse_xray(_text(head, b"x-amzn-trace-id"))
     return Context() if found is None else set_span_in_context(NonRecordingSpan(found), Context())
 

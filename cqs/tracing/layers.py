@@ -15,7 +15,8 @@ _Call = Callable[..., Awaitable[object]]
 
 
 def traced(inner: T, contract: type, layer: str, tracer: Tracer) -> T:
-    """`inner`, traced. `contract` is the Protocol that it implements."""
+    """Wraps `inner`, so that each of its calls within a trace becomes a span. `contract` is the Protocol that it
+    implements."""
     return wrapped(inner, contract, lambda name, call: _traced(call, f"{layer} {name}", tracer))
 
 

@@ -32,7 +32,8 @@ class _Envelope(msgspec.Struct, rename="pascal"):
 
 
 class TracingListener(NullListener):
-    """Is called while the span of the call that sends, publishes or receives them is current."""
+    """Links the current span to the traces that messages carry. It is called within the span of the call that sends,
+    publishes or receives them."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         if FAMILY.get().is_send_traced:
@@ -68,7 +69,8 @@ def _find_origin(message: Message | Notification) -> SpanContext | None:
 
 
 def _read_wrapped_parent(body: str) -> str:
-    """Unless delivery is raw, the attributes of a published message are in its envelope. "" = there is none."""
+    """Returns the `traceparent` in an SNS envelope, or "" if there is none. Unless delivery is raw, the attributes of a
+    published message are there."""
     if f'"{_PARENT}"' not in body:
         return ""
     try:

@@ -20,7 +20,8 @@ _PARENT = re.compile(r"[0-9a-f]{16}", re.ASCII)
 
 
 def parse_traceparent(text: str) -> SpanContext | None:
-    """W3C Trace Context, version 00; later versions as far as they are compatible."""
+    """Parses a W3C Trace Context of version 00, or of a later one as far as it is compatible. Returns None if it is
+    invalid."""
     found = _W3C.fullmatch(text[:TEXT_LENGTH_MAX].strip())
     if found is None or found[1] == "ff" or (found[1] == "00" and found[5]):
         return None
@@ -28,7 +29,7 @@ def parse_traceparent(text: str) -> SpanContext | None:
 
 
 def parse_xray(text: str) -> SpanContext | None:
-    """AWS X-Ray's, if it names a parent."""
+    """Parses an AWS X-Ray header. Returns None unless it names a valid trace and parent."""
     fields = dict(part.strip().split("=", 1) for part in text[:TEXT_LENGTH_MAX].split(";") if "=" in part)
     root = _ROOT.fullmatch(fields.get("Root", ""))
     parent = fields.get("Parent", "")

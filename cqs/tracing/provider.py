@@ -11,8 +11,8 @@ from cqs import __version__
 
 
 def build_provider() -> TracerProvider:
-    """Configured by the OTEL_* environment variables. Raises ValueError for one that can't be used. The caller shuts it
-    down: the exit of the process does not."""
+    """Builds the provider that exports spans, as configured by the OTEL_* environment variables. Raises ValueError for
+    one that can't be used. The caller shuts it down: the exit of the process does not."""
     ours = Resource({SERVICE_NAME: "cqs", SERVICE_VERSION: __version__})
     resource = Resource.create().merge(ours).merge(OTELResourceDetector().detect())
     provider = TracerProvider(resource=resource, shutdown_on_exit=False)
