@@ -27,12 +27,13 @@ CHECK_BALANCER = "check that a server is ready, and that the load balancer can r
 
 
 def check_endpoint(client: Client, prefix: str = "") -> list[Finding]:
-    """Takes over POLL_S. The client must not repeat calls, nor look for other nodes. `prefix`: of the queue's name."""
+    """Tries a small message, a long poll and the largest message through the client's endpoint, which takes longer than
+    POLL_S. The client must not repeat calls, nor look for other nodes. `prefix` begins the queue's name."""
     return _Trial(client, prefix).run()
 
 
 class _Trial:
-    """One run through one URL."""
+    """Runs the checks once, through one URL."""
 
     def __init__(self, client: Client, prefix: str) -> None:
         self._client = client
@@ -60,7 +61,7 @@ class _Trial:
         return found
 
     def _create_queue(self, unused: str) -> object:
-        """Returns what is given as its URL. Raises CallFailed."""
+        """Creates the doctor's queue, and returns what is given as its URL. Raises CallFailed."""
         create = partial(self._client.call, "CreateQueue", Attributes={"MessageRetentionPeriod": str(RETENTION_S)})
         try:
             return create(QueueName=self._stem).get("QueueUrl")
@@ -70,7 +71,8 @@ class _Trial:
         return create(QueueName=unused).get("QueueUrl")
 
     def _probe_body_limit(self, unused: str) -> list[Finding]:
-        """A proxy's limit shows even while the server refuses every call."""
+        """Sends the largest message to a queue that does not exist. A proxy's limit shows even while the server refuses
+        every call."""
         try:
             self._client.call("SendMessage", QueueUrl=unused, MessageBody=_LARGE_BODY)
         except CallFailed as failure:
@@ -109,7 +111,8 @@ class _Trial:
         return None
 
     def _receive(self, url: str, wait_s: int) -> list[dict[str, str]]:
-        """Hides messages only briefly, since one may be that of a run on another machine."""
+        """Receives from the doctor's queue. It hides messages only briefly, since one may be that of a run on another
+        machine."""
         answer = self._client.call(
             "ReceiveMessage",
             wait_s=wait_s,
@@ -142,7 +145,8 @@ class _Trial:
         return []
 
     def _explain(self, step: str, failure: CallFailed, if_cut_off: str = "") -> Finding:
-        """`if_cut_off`: what to do if the call was ended on its way."""
+        """Turns a failed call into a finding with its likely remedy. `if_cut_off` is the remedy for a call that was
+        ended on its way."""
         reason, to_do = str(failure), "check the URL and the key, and read the logs of the proxy and the server"
         if failure.status == 413:
             reason, to_do = "the request is too large (status 413)", _ALLOW_BODIES

@@ -25,7 +25,8 @@ from cqs.util.finding import Finding, Level, error, warning
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
-    """All findings, including positive ones. Changes no data. Raises CannotStart if a driver is not installed."""
+    """Runs every check, and returns all findings, including positive ones. Changes no data. Raises CannotStart if a
+    driver is not installed."""
     config = loaded.config
     findings = [warning("settings", text, "check that this is what you want") for text in loaded.warnings]
     backend = stored = None
@@ -72,6 +73,6 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         servers = await backend.check_servers()
         findings += servers
         if unread and config.backends.cassandra and all(one.level is not Level.ERROR for one in servers):
-            told = f"queues, topics and users could not be checked: {unread}"
-            findings.append(warning("store", told, "remove that cause, and run cqs doctor again"))
+            problem = f"queues, topics and users could not be checked: {unread}"
+            findings.append(warning("store", problem, "remove that cause, and run cqs doctor again"))
     return findings

@@ -26,7 +26,7 @@ DAYS_LEFT_MIN = 14
 
 
 def check_host(config: Config, backend: Backend | None) -> Iterator[Finding]:
-    """All checks that need no other machine. `backend` is None if the settings allow none."""
+    """Runs all checks that need no other machine. `backend` is None if the settings allow none."""
     yield _files(config.bounds.connections_max)
     if not config.storage.is_in_memory:
         folder = resolve_data_dir(config.storage)
@@ -37,16 +37,17 @@ def check_host(config: Config, backend: Backend | None) -> Iterator[Finding]:
     if journal := journal_folder(config):
         yield from _folder("journal folder", journal, "journal_dir")
     if backend is not None and backend.is_shared and config.security.auth != "open" and not config.security.master_key:
-        told = f"not given; with {backend.title} every node needs the same one"
-        yield error("master_key", told, "openssl rand -base64 32")
+        problem = f"not given; with {backend.title} every node needs the same one"
+        yield error("master_key", problem, "openssl rand -base64 32")
 
 
 def _files(connections_max: int) -> Finding:
-    """The server raises the soft limit to the hard one by itself."""
+    """Checks that the hard limit on open files allows so many connections. The server raises the soft limit to the hard
+    one by itself."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < connections_max + FILES_RESERVED:
-        say = error if is_too_low(hard) else warning
-        return say(
+        make_finding = error if is_too_low(hard) else warning
+        return make_finding(
             "open files",
             f"{hard} may be open, and connections_max is {connections_max}",
             f"ulimit -Hn {connections_max + FILES_RESERVED} (LimitNOFILE= in systemd), or lower connections_max",
@@ -58,8 +59,8 @@ def _folder(what: str, folder: Path, setting: str) -> Iterator[Finding]:
     part = f"{what} {folder}"
     there = next(one for one in (folder, *folder.parents) if os.path.lexists(one))
     if not os.path.isdir(there):
-        told = "is a dangling link" if os.path.islink(there) else "is a file"
-        yield error(part, f"{there} {told}", f"name a folder ({setting})")
+        problem = "is a dangling link" if os.path.islink(there) else "is a file"
+        yield error(part, f"{there} {problem}", f"name a folder ({setting})")
         return
     if not os.access(there, os.R_OK | os.W_OK | os.X_OK):
         yield error(part, f"{there} can't be used by this user", f"chown it, or name another folder ({setting})")
@@ -68,8 +69,10 @@ def _folder(what: str, folder: Path, setting: str) -> Iterator[Finding]:
         yield error(part, f"only root can use {names}", f"chown them to the owner of {folder}")
     free = shutil.disk_usage(there).free
     if free < FREE_BYTES_ADVISED:
-        say = error if free < FREE_BYTES_MIN else warning
-        yield say(part, f"its disk has {free / 1e6:.0f} MB left", "free space there, or name a folder elsewhere")
+        make_finding = error if free < FREE_BYTES_MIN else warning
+        yield make_finding(
+            part, f"its disk has {free / 1e6:.0f} MB left", "free space there, or name a folder elsewhere"
+        )
     else:
         yield ok(part, f"{'exists' if folder == there else 'will be created'}, {show_size(free // 10**9 * 10**9)} free")
 
@@ -86,8 +89,8 @@ def _certificate(config: Config) -> Iterator[Finding]:
         yield error("certificate", str(wrong), "correct tls_cert and tls_key")
         return
     if days < DAYS_LEFT_MIN:
-        say = error if days < 0 else warning
-        told = "it has expired" if days < 0 else f"it expires in {counted(round(days), 'day')}"
-        yield say(part, told, "renew it, and send SIGHUP to the server")
+        make_finding = error if days < 0 else warning
+        problem = "it has expired" if days < 0 else f"it expires in {counted(round(days), 'day')}"
+        yield make_finding(part, problem, "renew it, and send SIGHUP to the server")
     else:
         yield ok(part, f"valid for {counted(round(days), 'day')}")

@@ -23,7 +23,7 @@ KEY_FILE_BYTES_MAX = 65_536
 
 
 def check_keys(loaded: Loaded[Config], stored: Identities) -> Iterator[Finding]:
-    """Only problems with which a server starts."""
+    """Yields the problems of keys and encryption that do not keep a server from starting."""
     config, backend = loaded.config, find_backend(loaded.config)
     if config.security.master_key:
         yield from _check_mode(loaded)
@@ -44,8 +44,8 @@ def _check_mode(loaded: Loaded[Config]) -> Iterator[Finding]:
     path = key_file or Path(origin.removeprefix("file "))
     with suppress(OSError):
         if not is_private(status := path.stat()):
-            say = error if key_file and status.st_mode & stat.S_IRWXO else warning
-            yield say("master_key", f"others may read or change {path}", f"chmod 600 {path}")
+            make_finding = error if key_file and status.st_mode & stat.S_IRWXO else warning
+            yield make_finding("master_key", f"others may read or change {path}", f"chmod 600 {path}")
 
 
 def _check_data_dir(loaded: Loaded[Config]) -> Iterator[Finding]:
@@ -53,11 +53,11 @@ def _check_data_dir(loaded: Loaded[Config]) -> Iterator[Finding]:
     keys = [b64encode(key) for key in find_master_keys(loaded.config)]
     for path in sorted(folder.glob("*")):
         if _holds_any(path, keys) and path.resolve().is_relative_to(folder.resolve()):
-            told = f"{path} holds it beside the encrypted messages, so whoever gets that disk can read them"
+            problem = f"{path} holds it beside the encrypted messages, so whoever gets that disk can read them"
             if in_use and path.resolve() == in_use.resolve():
-                yield warning("master_key", told, "move the file to another disk, and name it by master_key_file")
+                yield warning("master_key", problem, "move the file to another disk, and name it by master_key_file")
             else:
-                yield error("master_key", told, "move this copy to another disk")
+                yield error("master_key", problem, "move this copy to another disk")
 
 
 def _holds_any(path: Path, keys: list[bytes]) -> bool:

@@ -12,7 +12,8 @@ from cqs.util.finding import Finding, warning
 
 
 def check_policies(stored: Catalogued, mode: Mode, home: str) -> Iterator[Finding]:
-    """`home`: the server's own account."""
+    """Yields a warning for each stored policy that does not restrict what it seems to. `home` is the server's own
+    account."""
     users = stored.identities.users
     accounts = {home, *(one.account_id for one in stored.identities.accounts)}
     accounts |= {one.account for one in stored.queues} | {one.account for one in stored.topics}

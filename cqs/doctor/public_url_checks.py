@@ -17,8 +17,9 @@ _ANSWER_BYTES_MAX = 65_536
 
 
 def check_public_url(url: str, *, is_running: bool) -> Finding:
-    """`is_running`: a server listens on this machine. Only then is a balancer without servers an error, since the
-    doctor is also run before a first start. Silence is a warning, since a firewall may let only clients through."""
+    """Checks that the URL leads to a server that takes calls. `is_running` says that a server listens on this machine.
+    Only then is a balancer without servers an error, since the doctor is also run before a first start. Silence is a
+    warning, since a firewall may let only clients through."""
     part, try_it = f"public_url {url}", f"run `cqs doctor --endpoint {url}` on a client's machine"
     try:
         status, state = _ask_accepting(url)
@@ -30,12 +31,13 @@ def check_public_url(url: str, *, is_running: bool) -> Finding:
         return warning(part, f"its answer to /accepting (status {status}) is not that of a CQS server", try_it)
     if "reason" in state:
         return warning(part, f"it leads to a server that takes no calls: {state['reason']}", try_it)
-    say = error if is_running else warning
-    return say(part, f"it answers {status}, as a load balancer does that reaches no server", CHECK_BALANCER)
+    make_finding = error if is_running else warning
+    return make_finding(part, f"it answers {status}, as a load balancer does that reaches no server", CHECK_BALANCER)
 
 
 def _ask_accepting(url: str) -> tuple[int, dict[str, Any]]:
-    """Takes any certificate: it sends no secret, and this machine may not know the clients' authority."""
+    """Returns the status and the JSON of the URL's /accepting. Takes any certificate: it sends no secret, and this
+    machine may not know the clients' authority."""
     parts = urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc, timeout=ANSWER_S_MAX)
     if parts.scheme == "https":

@@ -13,6 +13,7 @@ NAMED_MAX = 10
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
+    """Yields a warning for each missing dead-letter queue, and each unknown tag that looks like one of ours."""
     names = {queue.key for queue in queues}
     for queue in queues:
         part, redrive = f"queue {queue.arn}", queue.settings.redrive
@@ -24,7 +25,8 @@ def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
 
 
 def check_encryption(loaded: Loaded[Config], queues: Sequence[Queue]) -> Iterator[Finding]:
-    """SqsManagedSseEnabled is true by default, so it counts as a request only where a declaration states it."""
+    """Reports whether messages are encrypted, and warns of queues that ask for it in vain. SqsManagedSseEnabled is true
+    by default, so it counts as a request only where a declaration states it."""
     if loaded.config.security.is_encrypt_messages:
         yield ok("encryption", "new messages are encrypted at rest")
         return

@@ -40,7 +40,7 @@ async def check_redis(wanted: Backends, stored: ServerList | None, clock: Clock)
     looks = await asyncio.gather(
         *(look(address, random.Random(), clock) for address in addresses), return_exceptions=True
     )
-    lives: dict[str, str] = {}
+    part_by_run_id: dict[str, str] = {}
     for address, found in zip(addresses, looks, strict=True):
         part = f"redis {address}"
         if isinstance(found, CacheUnavailable):
@@ -49,10 +49,12 @@ async def check_redis(wanted: Backends, stored: ServerList | None, clock: Clock)
             raise found
         else:
             findings += _health(part, found, wanted.redis_memory)
-            life = found.info.get("run_id", "")
-            if life in lives:
-                findings.append(error(part, f"it is the same server as {lives[life]}", "give each server once"))
-            lives.setdefault(life, part)
+            run_id = found.info.get("run_id", "")
+            if run_id in part_by_run_id:
+                findings.append(
+                    error(part, f"it is the same server as {part_by_run_id[run_id]}", "give each server once")
+                )
+            part_by_run_id.setdefault(run_id, part)
     return findings
 
 
@@ -76,7 +78,7 @@ async def check_private_redis(clock: Clock) -> Finding:
 
 
 def _choose_servers(wanted: Backends, stored: ServerList | None) -> tuple[list[Address], list[Finding]]:
-    """The servers that a node may connect to, and a finding for each configured one that it will not."""
+    """Returns the servers that a node may connect to, and a finding for each configured one that it will not."""
     places = [place for place in wanted.redis if place != "spawn"]
     if not places:
         return [], []

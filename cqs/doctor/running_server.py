@@ -24,14 +24,15 @@ ANSWER_S_MAX = 5.0
 
 
 def build_unverified_context() -> ssl.SSLContext:
-    """A TLS context that takes any certificate. Only for requests that carry no secret."""
+    """Returns a TLS context that takes any certificate. Only for requests that carry no secret."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
 def ask_readiness(url: str) -> dict[str, Any] | None:
-    """None unless a CQS server answers at the address. It gives details only if it is called by a local name."""
+    """Returns the JSON of /ready, or None unless a CQS server answers at the address. It gives details only if it is
+    called by a local name."""
     trusting = build_unverified_context()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     with suppress(OSError, ValueError, http.client.HTTPException):
@@ -46,8 +47,8 @@ def ask_readiness(url: str) -> dict[str, Any] | None:
 
 
 def check_same_store(loaded: Loaded[Config], backend: Backend) -> Finding | None:
-    """A warning if a server runs here while none holds the data directory. The server is not asked where its data is:
-    it would have to tell anybody who reaches its port."""
+    """Returns a warning if a server runs here while none holds the data directory. The server is not asked where its
+    data is: it would have to tell anybody who reaches its port."""
     if backend.is_shared or not backend.is_durable:
         return None
     url = _find_local_url(loaded)
@@ -61,7 +62,8 @@ def check_same_store(loaded: Loaded[Config], backend: Backend) -> Finding | None
 
 
 def _find_local_url(loaded: Loaded[Config]) -> str:
-    """Unless the settings choose a server, a loopback endpoint in the environment does. "" = unknown."""
+    """Returns the URL of the server on this machine, or "" if it is unknown. Unless the settings choose a server, a
+    loopback endpoint in the environment does."""
     if loaded.origins["port"] == loaded.origins["data_dir"] == "default":
         with suppress(ValueError):
             parts = urlsplit(find_endpoint(os.environ) or "")

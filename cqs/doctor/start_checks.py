@@ -23,22 +23,23 @@ from cqs.util.finding import Finding, error, ok, warning
 
 
 async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: Clock) -> list[Finding]:
-    """Problems, and a CQS server that has the port already: it may be the one with these settings."""
+    """Returns what would keep a server from starting. It also reports a CQS server that has the port already: it may be
+    the one with these settings."""
     config = loaded.config
     found = [
         *_port(config.listening, is_checked=config.security.auth != "open"),
-        _refusal(lambda: check_workers(config)),
-        _refusal(lambda: backends.build_backend(config, clock)),
-        await _late_refusal(try_tracing(config)),
-        _refusal(lambda: wiring.build_journal(config, clock))
-        or _refusal(lambda: wiring.build_uploader(config, clock))
+        _run_check(lambda: check_workers(config)),
+        _run_check(lambda: backends.build_backend(config, clock)),
+        await _await_check(try_tracing(config)),
+        _run_check(lambda: wiring.build_journal(config, clock))
+        or _run_check(lambda: wiring.build_uploader(config, clock))
         or _probe_archive(config.journaling.journal_url),
     ]
     users = stored.identities if stored is not None else Identities(version=0)
-    found.append(_refusal(lambda: identities.check_data_keys(config, users)))
+    found.append(_run_check(lambda: identities.check_data_keys(config, users)))
     found += [_access_keys(config, users), *await _check_users_file(config, users, clock)]
     if config.notifications.webhook_ca:
-        found.append(_refusal(lambda: wiring.build_webhook_client(config)))
+        found.append(_run_check(lambda: wiring.build_webhook_client(config)))
     if stored is not None:
         found += await _check_declared(loaded, stored.queues, clock)
     return [one for one in found if one is not None]
@@ -81,7 +82,7 @@ def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
     return []
 
 
-def _refusal(check: Callable[[], object]) -> Finding | None:
+def _run_check(check: Callable[[], object]) -> Finding | None:
     try:
         check()
     except CqsError as refused:
@@ -89,7 +90,7 @@ def _refusal(check: Callable[[], object]) -> Finding | None:
     return None
 
 
-async def _late_refusal(check: Awaitable[None]) -> Finding | None:
+async def _await_check(check: Awaitable[None]) -> Finding | None:
     try:
         await check
     except CqsError as refused:
@@ -106,13 +107,13 @@ def _access_keys(config: Config, stored: Identities) -> Finding | None:
         problem = identities.find_key_problem(config, stored)
     except ConfigError as refused:
         return _to_finding(refused)
-    say = warning if config.security.auth == "open" else error
+    make_finding = warning if config.security.auth == "open" else error
     to_do = "restore the master key, which a backup of the store does not contain"
-    return say("access keys", problem, to_do) if problem else None
+    return make_finding("access keys", problem, to_do) if problem else None
 
 
 async def _check_users_file(config: Config, stored: Identities, clock: Clock) -> list[Finding]:
-    """What the file would change, unless no server has stored a user yet; and what would differ even then."""
+    """Reports what the file would change, unless no server has stored a user yet; and what would differ even then."""
     try:
         with collect() as changes:
             differences = await declared_users.apply(config, identities.copy_accounts(config, stored, clock))

@@ -21,7 +21,7 @@ _TO_ALLOW = {
 
 
 def check_subscriptions(stored: Catalogued, mode: Mode, now_ms: int) -> Iterator[Finding]:
-    """Of the queues that they name."""
+    """Yields a warning for each subscribed queue or dead-letter queue that is missing or refuses its topic."""
     queues: dict[QueueName | None, Queue] = {queue.key: queue for queue in stored.queues}
     for topic in stored.topics:
         for one in topic.subscriptions:
@@ -36,7 +36,8 @@ def check_subscriptions(stored: Catalogued, mode: Mode, now_ms: int) -> Iterator
 
 
 def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:
-    """Calls no receiver and looks up no name: a failure is the last one that a server has stored."""
+    """Yields a warning for each webhook that fails, is unconfirmed or may not be called. It calls no receiver and looks
+    up no name: a failure is the last one that a server has stored."""
     queues = {queue.key: queue for queue in stored.queues}
     webhooks = [(topic, one) for topic in stored.topics for one in topic.subscriptions if one.is_webhook]
     for topic, one in webhooks:
