@@ -31,9 +31,10 @@ _AroundRun = TypeVar("_AroundRun", bound=Callable[[Job], Iterator[None] | AsyncI
 
 
 class App(Registry):
-    """`pool` is a name or a URL. Nothing is connected before the first use, so the endpoint and keys may come into the
-    environment later, as in tests. An enqueue or a cancel fails after `enqueue_timeout` seconds. With an `outbox`, jobs
-    can be enqueued in the application's transactions. Raises ConfigError for a pool that can't be one."""
+    """Holds an application's tasks and hooks, and connects them to the pool in which their jobs wait. `pool` is a name
+    or a URL. Nothing is connected before the first use, so the endpoint and keys may come into the environment later,
+    as in tests. An enqueue or a cancel fails after `enqueue_timeout` seconds. With an `outbox`, jobs can be enqueued in
+    the application's transactions. Raises ConfigError for a pool that can't be one."""
 
     def __init__(
         self,
@@ -130,7 +131,7 @@ class App(Registry):
             self.hooks.services.append(service)
 
     def use_endpoint(self, endpoint: str | Sequence[str]) -> None:
-        """From now on, pools that are given by name are those of this server."""
+        """Sets the server on which the app looks for the pools that are given by name."""
         self._producer.endpoint = _join(endpoint)
 
     async def send(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:  # noqa: ASYNC109
@@ -139,7 +140,7 @@ class App(Registry):
         return await self._producer.send_all(jobs, timeout)
 
     def send_sync(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:
-        """As `send`, for code without an event loop."""
+        """Sends jobs as `send` does, for code without an event loop."""
         return self._producer.send_all_sync(jobs, timeout)
 
     async def cancel(
@@ -178,7 +179,7 @@ class App(Registry):
         pool: str | None = None,
         task: Task[..., Any] | str | None = None,
     ) -> str:
-        """As `cancel`, for code without an event loop."""
+        """Removes a waiting job as `cancel` does, for code without an event loop."""
         key, zone, pool = self._resolve_key(task, key, zone, pool)
         action = _build_cancel(id, key, zone)
 
@@ -217,12 +218,14 @@ class App(Registry):
             warnings.warn(text, stacklevel=3)
 
     def _may_be_in_outbox(self, id: str | None) -> bool:
-        """Not with the id of a message. An application's own outbox need not have `cancel`."""
+        """Returns whether to ask the outbox for the job, which a message's id rules out. An application's own outbox
+        need not have `cancel`."""
         return isinstance(id, str) and ids.parse(id) is None and hasattr(self.hooks.outbox, "cancel")
 
     async def get_result(self, id: str) -> JobResult | None:
-        """The job's status and result; None if the id is unknown or the result has expired. Raises ConfigError unless
-        the outbox has `keep_results` and its table, TimeoutError after 15 seconds, or the errors of the database.
+        """Returns the job's status and result, or None if the id is unknown or the result has expired. Raises
+        ConfigError unless the outbox has `keep_results` and its table, TimeoutError after 15 seconds, or the errors of
+        the database.
 
         A periodic job, or one from another program, has no status until it starts, and one that an operator deletes
         stays "waiting". If a worker dies just after a task has returned, the result is that of the second run, even if
@@ -236,7 +239,7 @@ class App(Registry):
         return await asyncio.to_thread(self.get_result_sync, id)
 
     def get_result_sync(self, id: str) -> JobResult | None:
-        """As `get_result`, for code without an event loop."""
+        """Returns a job's status and result as `get_result` does, for code without an event loop."""
         if self.hooks.results is None:
             raise ConfigError("this App keeps no results; give it an outbox with keep_results=timedelta(...)")
         return self.hooks.results.get(str(id))
@@ -249,7 +252,8 @@ class App(Registry):
         concurrency: int = CONCURRENCY,
         lease: int = LEASE_S,
     ) -> Consumer:
-        """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks.
+        """Builds the consumer that runs this app's jobs, as `cqs work` does. Without `pools`, it serves the app's pool
+        and those of its tasks.
 
         A consumer in your own program has no helper processes. It can't extend leases while C code holds the
         interpreter's lock, and raises soft timeouts in threads. If its event loop is stuck, it lets its leases expire
@@ -262,8 +266,8 @@ class App(Registry):
         return list(dict.fromkeys(locate(pool, endpoint or self._producer.endpoint) for pool in pools))
 
     async def run_until_idle(self, *, pools: Sequence[str] = (), concurrency: int = CONCURRENCY) -> Counter[str]:
-        """For tests: runs jobs until none is running or ready; those that are not yet due stay. Returns how often each
-        outcome occurred, such as {"completed": 3, "retried": 1}. Raises NotAPool or CallFailed."""
+        """Runs jobs until none is running or ready, for tests. Jobs that are not yet due stay in the pool. Returns how
+        often each outcome occurred, such as {"completed": 3, "retried": 1}. Raises NotAPool or CallFailed."""
         if self.hooks.outbox is None:
             return await _run_until_idle(self.build_consumer(pools=pools, concurrency=concurrency))
         # The pool can be idle while jobs that jobs have committed are in the outbox. A new consumer sends those first.

@@ -37,6 +37,7 @@ _PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target: str, endpoint: str) -> None:
+    """Imports the application, and runs the jobs that the parent sends until it says to stop."""
     os.setsid()
     _die_with_parent(int(lifeline_fd))
     os.dup2(int(output_fd), 1)
@@ -81,7 +82,8 @@ def _die_with_parent(lifeline: int) -> None:
 
 
 def _serve_from_main_thread(app: App, link: socket.socket) -> None:
-    """A signal interrupts a blocking call only in the main thread, so plain handlers run there, not the loop."""
+    """Runs plain handlers in the main thread, and the event loop in another. A signal interrupts a blocking call only
+    in the main thread."""
     calls = Calls()
     with ThreadPoolExecutor(1, "cqs-loop") as thread:
         served = thread.submit(contextvars.copy_context().run, lifetime.run_to_end, _serve(app, link, calls))
@@ -91,7 +93,8 @@ def _serve_from_main_thread(app: App, link: socket.socket) -> None:
 
 
 async def _serve(app: App, link: socket.socket, served: Calls | None = None) -> None:
-    """The event loop also runs between jobs, for the connections and tasks that the start hooks have made."""
+    """Runs the parent's jobs one at a time, between the start hooks and the stop hooks. The event loop also runs
+    between jobs, for the connections and tasks that the start hooks have made."""
     runner, held = LocalRunner(app.hooks, served), bytearray()
     inbox: asyncio.Queue[bytes] = asyncio.Queue()
 
@@ -117,7 +120,8 @@ async def _serve(app: App, link: socket.socket, served: Calls | None = None) -> 
 async def _run(
     app: App, runner: LocalRunner, job: Job, args: bytes, trace: dict[str, str], failed: Outcome | None
 ) -> Outcome:
-    """The parent has checked task and arguments, but the application's files may have changed since its start."""
+    """Looks up the job's task, decodes its arguments, and runs it. The parent has checked task and arguments, but the
+    application's files may have changed since its start."""
     body = Body(job.task, msgspec.Raw(args))
     if (handler := app.handlers.get(job.task)) is None:
         return failed or UNKNOWN

@@ -1,4 +1,4 @@
-"""Who may record a job as completed: its own handler, while the worker holds its lease.
+"""Lets only a job's own handler record it as completed, and only while the worker holds its lease.
 
 A job has one record. Code that shared it would find it taken, and skip its own work as if that had been done.
 """
@@ -22,19 +22,20 @@ _RECORDED: ContextVar[set[str]] = ContextVar("recorded")
 
 
 def begin_call() -> None:
-    """Before each call of a handler, in its context."""
+    """Allows the current context to complete its job. Call it before each call of a handler."""
     _CALLED.set("")
     _RECORDED.set(set())
 
 
 def begin_hooks() -> None:
-    """Before the failure hooks, in their context. A record of theirs would make a retry of the job do nothing."""
+    """Forbids the failure hooks, which run next in this context, to complete the job. A record of theirs would make a
+    retry of the job do nothing."""
     _CALLED.set(_HOOK)
 
 
 def record_completion(insert: Callable[[str], bool]) -> bool:
-    """Returns what `insert` does for the current job's id: whether its record is new. Raises LookupError outside a job,
-    in a failure hook and in a task that a job calls as a function, and LeaseLost."""
+    """Records the current job as completed by calling `insert` with its id, and returns whether the record is new.
+    Raises LookupError outside a job, in a failure hook and in a task that a job calls as a function, and LeaseLost."""
     job, recorded = get_current_job(), _RECORDED.get(set())
     if (called := _CALLED.get()) is _HOOK:
         raise LookupError(f"the job {job.id} has failed, so a failure hook can't complete it")

@@ -48,7 +48,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Consumer:
-    """Runs once. Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used.
+    """Receives jobs from pools, runs their handlers, and reports the outcomes to the server. It can be run only once.
+    Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used.
 
     Jobs keep running through a pair's takeover, but with a lease under 12 seconds another worker may get them.
     """
@@ -221,7 +222,7 @@ class Consumer:
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """uvloop's, where it exists."""
+    """Returns a new event loop, from uvloop if that is installed."""
     try:
         import uvloop
     except ImportError:

@@ -10,8 +10,8 @@ from contextlib import suppress
 
 
 class ForkBoundary:
-    """A process that is forked inside this `with` block exits at its end, with the status that a script would have.
-    The `atexit` functions do not run: they are the worker's."""
+    """Makes a process that is forked inside this `with` block exit at its end, with the status that a script would
+    have. The `atexit` functions do not run: they are the worker's."""
 
     def __enter__(self) -> None:
         self._pid = os.getpid()

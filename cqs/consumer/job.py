@@ -55,7 +55,8 @@ class DuplicateJob(Exception):
 
 
 class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """All that a send needs. Middleware may change it, and an outbox stores its JSON. Times are Unix milliseconds."""
+    """Holds a job that is ready to be sent: its task, encoded arguments and options. Middleware may change it, and an
+    outbox stores its JSON. Times are Unix milliseconds."""
 
     pool: str
     task: str
@@ -77,7 +78,7 @@ class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 @dataclass(slots=True)
 class Job:
-    """The job that a handler is running, as `get_current_job` returns it.
+    """Describes the job that a handler is running, as `get_current_job` returns it.
 
     A program that makes new jobs from a message must not copy its attribute `cqs.id`, or they all have the same id, and
     an outbox's `complete` lets only one take effect.
@@ -87,7 +88,7 @@ class Job:
     """What `enqueue` returned; the same in every attempt, also after an operator has retried or moved the job."""
     zone: str
     attempt: int
-    """From 1. In-line retries belong to one attempt."""
+    """The attempt's number, from 1. In-line retries belong to one attempt."""
     is_cancelled: bool = False
     """Its time is up, its lease is lost, or the worker is exiting. A handler in a thread should see this and return."""
     task: str = ""
@@ -105,23 +106,23 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a job has failed, as a hook of `App.on_failure` gets it."""
+    """Describes why a job has failed, as a hook of `App.on_failure` gets it."""
 
     outcome: str
-    """As in the log: "dead" or "expired"."""
+    """The outcome, as in the log: "dead" or "expired"."""
     reason: str
-    """That of the dead letter, such as "ValueError: no such user"."""
+    """The dead letter's reason, such as "ValueError: no such user"."""
     traceback: str
     """Empty unless the handler raised an exception."""
     arguments: dict[str, Any]
-    """The job's, by name. Empty if they do not fit the task."""
+    """The job's arguments, by name. Empty if they do not fit the task."""
     exception: str = ""
     """The dotted path of the exception's class; empty if the job did not start."""
 
 
 @dataclass(frozen=True, slots=True)
 class JobError:
-    """A failure as a result keeps it. The members are those of `Failure`."""
+    """Describes one failure in a job's stored result. The members are those of `Failure`."""
 
     reason: str
     traceback: str
@@ -130,28 +131,28 @@ class JobError:
 
 @dataclass(frozen=True, slots=True)
 class JobResult:
-    """What `App.get_result` knows of a job."""
+    """Holds a job's status, times, errors and return value, as `App.get_result` returns them."""
 
     id: str
     task: str
     zone: str
     arguments: Any
-    """By name, as JSON has them."""
+    """The job's arguments by name, as JSON has them."""
     status: Literal["waiting", "running", "succeeded", "failed", "cancelled"]
     attempt: int = 0
     worker: str = ""
     """HOST:PID of the last attempt."""
     errors: list[JobError] = field(default_factory=list)
-    """The oldest first."""
+    """The job's failures, the oldest first."""
     enqueued_at: datetime | None = None
     """When it was sent to the server; None while it is in the outbox."""
     started_at: datetime | None = None
-    """Of the first attempt."""
+    """The start of the first attempt."""
     attempted_at: datetime | None = None
     """The start of the last attempt."""
     finished_at: datetime | None = None
     value_json: str | None = None
-    """None unless the job has succeeded, and its return value could be stored."""
+    """The return value as JSON. It is None unless the job has succeeded, and the value could be stored."""
 
     @property
     def value(self) -> Any:
@@ -166,7 +167,7 @@ CURRENT: ContextVar[Job] = ContextVar("job")
 
 
 def get_current_job() -> Job:
-    """The job of the calling handler. Raises LookupError elsewhere."""
+    """Returns the job of the calling handler. Raises LookupError elsewhere."""
     if (job := CURRENT.get(None)) is None:
         raise LookupError("no job is running: enqueue the task, and run it with `cqs work` or `app.run_until_idle()`")
     return job

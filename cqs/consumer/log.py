@@ -45,8 +45,9 @@ def _is_unprinted(record: logging.LogRecord) -> bool:
 
 
 def set_up_structlog() -> None:
-    """Text on a terminal, else JSON lines. Unlike the server's log, it shows the messages of exceptions: they are
-    the application's own. The application may configure structlog otherwise when it is imported."""
+    """Makes structlog write text on a terminal, and JSON lines elsewhere. Unlike the server's log, it shows the
+    messages of exceptions: they are the application's own. The application may configure structlog otherwise when it is
+    imported."""
     as_text = structlog.dev.ConsoleRenderer(
         colors="NO_COLOR" not in os.environ, exception_formatter=structlog.dev.plain_traceback
     )
@@ -72,7 +73,8 @@ def _shorten_texts(_logger: object, _method: str, event: structlog.typing.EventD
 
 
 def set_up_logging() -> None:
-    """Call it after the application's import, whose configuration stays. The creation of a pool becomes an event."""
+    """Sets up standard `logging` for a worker. Call it after the application's import, whose configuration stays. The
+    creation of a pool becomes an event."""
 
     def log_as_event(record: logging.LogRecord) -> bool:
         _log.info("pool_created", detail=record.getMessage())

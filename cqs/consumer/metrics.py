@@ -12,6 +12,8 @@ _SECONDS = (0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10, 60, 300, 1_800, 7_200)
 
 
 class Metrics:
+    """Counts and times one consumer's jobs, in a Prometheus registry of its own."""
+
     def __init__(self) -> None:
         registry = self.registry = CollectorRegistry()
         ProcessCollector(registry=registry)

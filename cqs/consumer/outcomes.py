@@ -25,6 +25,8 @@ COUNTED_ATTEMPTS_MAX = 20
 
 
 class Outcome(NamedTuple):
+    """Describes how a delivery ended: its name in logs and metrics, the change to its lease, and any error."""
+
     name: str
     change: Change
     reason: str = ""
@@ -35,7 +37,7 @@ class Outcome(NamedTuple):
 
 
 class ProcessDied(Exception):
-    """The child process that ran the job has ended."""
+    """Stands for the error of an attempt when the child process that ran the job has ended."""
 
 
 COMPLETED = Outcome("completed", Change("complete"))
@@ -43,25 +45,28 @@ GIVEN_BACK = Outcome("given_back", Change("requeue", 0, is_attempt=False))
 
 
 def count_crashes(handler: Handler, job: Job) -> int:
-    """The earlier deliveries that failures can't explain."""
+    """Counts the job's earlier deliveries that failures can't explain."""
     return max(0, job.attempt - (COUNTED_ATTEMPTS_MAX if handler.retries is None else 1 + handler.retries))
 
 
 def postpone(name: str, delay_s: float) -> Outcome:
+    """Returns an outcome that requeues the job after a delay, without counting an attempt."""
     return Outcome(name, Change("requeue", delay_s, is_attempt=False))
 
 
 def dead_letter(name: str, reason: str, attempt: int, trace: str = "") -> Outcome:
+    """Returns an outcome that moves the job to the dead-letter queue."""
     return Outcome(name, Change("dead-letter", reason=reason, traceback=trace, attempt=attempt), reason, trace)
 
 
 def expire(job: Job) -> Outcome:
+    """Logs that the job has expired, and returns the outcome that makes it a dead letter."""
     log_failure("job_expired", task=job.task, job=job.id, zone=job.zone)
     return dead_letter("expired", "expired before it could start", job.attempt - 1)
 
 
 def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
-    """As `decide`, and logs a failure."""
+    """Returns an attempt's outcome as `decide` does, and logs it if it is a failure."""
     outcome = decide(handler, job, error)
     if outcome.reason:
         fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
@@ -70,7 +75,7 @@ def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
 
 
 def decide(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
-    """The outcome of an attempt that raised `error`."""
+    """Chooses whether the job is completed, snoozed, retried or dead, from what its attempt raised."""
     if error is None:
         return COMPLETED
     if isinstance(error, Snooze):

@@ -42,12 +42,13 @@ MARGIN = timedelta(seconds=8)
 NEAREST, LEAD, HORIZON = timedelta(seconds=10), timedelta(seconds=30), timedelta(days=1)
 """Enqueued are the ticks from NEAREST to LEAD and the next one; beyond HORIZON, its reminder."""
 _CANCELS_MAX = 100
-"""In one call."""
+"""The most ticks that one call cancels."""
 _log = structlog.get_logger("cqs.consumer")
 
 
 class Scheduler:
-    """A `Service` for the tasks of one pool, so that a server that hangs delays no ticks of another."""
+    """Enqueues the coming ticks of one pool's periodic tasks. Each pool has its own `Service`, so that a server that
+    hangs delays no ticks of another."""
 
     def __init__(self, handlers: Mapping[str, Handler], producer: Producer, pool: str) -> None:
         self._handlers = handlers
@@ -86,7 +87,8 @@ class Scheduler:
         return {one.name: one.schedule for one in handlers if one.schedule and one.pool == self._pool}
 
     def _log_downtime(self) -> None:
-        """A tick that was overdue when this worker started shows that no other worker was running."""
+        """Logs the ticks that were missed before this worker started. A tick that was overdue when this worker started
+        shows that no other worker was running."""
         if (started := self._started) is None:
             return
         for task, schedule in self._list_schedules().items():
@@ -97,6 +99,7 @@ class Scheduler:
 
 
 def prepare_ticks(handler: Handler, now: datetime) -> Iterator[PreparedJob]:
+    """Yields the delayed jobs for the task's ticks from NEAREST to LEAD, and for the next one."""
     for tick in handler.schedule.list_ticks(now + NEAREST) if handler.schedule else ():
         yield _prepare_tick(handler, tick, now)
         if tick > now + LEAD:
@@ -104,12 +107,13 @@ def prepare_ticks(handler: Handler, now: datetime) -> Iterator[PreparedJob]:
 
 
 def needs_forwarding(handler: Handler, body: Body) -> bool:
-    """Of a tick's message in PERIODIC_ZONE. `is_obsolete` deals with the tick of another schedule."""
+    """Returns whether a tick's message in PERIODIC_ZONE is to be replaced by another job, instead of being run.
+    `is_obsolete` deals with the tick of another schedule."""
     return _is_reminder(body) or _is_scheduled(handler, body)
 
 
 def prepare_forward(handler: Handler, body: Body, received_ms: int) -> PreparedJob | None:
-    """The job that takes the place of a message that `needs_forwarding`, if any. The time is the server's."""
+    """Returns the job that takes the place of a message that `needs_forwarding`, if any. The time is the server's."""
     tick = _to_time(body.tick_ms)
     if handler.schedule is not None:
         handler.schedule.received.append(tick)
@@ -132,7 +136,8 @@ def prepare_forward(handler: Handler, body: Body, received_ms: int) -> PreparedJ
 
 
 def log_duplicate(handler: Handler, body: Body) -> None:
-    """Called when the job of `prepare_forward` was not stored, because another has its key."""
+    """Logs a tick as skipped if its task forbids overlap. It is called when the job of `prepare_forward` was not
+    stored, because another has its key."""
     if not handler.overlap and not _is_reminder(body):
         _log_overlap(handler, _to_time(body.tick_ms))
 

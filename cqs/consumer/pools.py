@@ -20,19 +20,21 @@ _DEAD = "-dead"
 
 
 class NotAPool(ConfigError):
-    """The queue exists, but is no pool, or none that workers can use."""
+    """Raised when the queue exists, but is not a pool that workers can use."""
 
 
 class Location(NamedTuple):
+    """Identifies a pool by its server, account and name."""
+
     endpoint: str | None
-    """None: that of the environment."""
+    """The server's URL, or None for the one that the environment names."""
     account: str | None
     name: str
 
 
 def locate(pool: str, endpoint: str | None) -> Location:
-    """A name is looked for at `endpoint`; a URL names its own server, which may be one of several there. Raises
-    ConfigError for anything else."""
+    """Parses a pool's name or URL, without calling a server. A name is looked for at `endpoint`; a URL names its own
+    server, which may be one of several there. Raises ConfigError for anything else."""
     location = Location(endpoint, None, pool)
     if isinstance(pool, str) and pool.startswith(("http://", "https://")) and urlsplit(pool).path:
         server, _, name = pool.rpartition("/")
@@ -46,8 +48,9 @@ def locate(pool: str, endpoint: str | None) -> Location:
 
 
 async def open_pool(client: Actions, location: Location, *, needs_leases: bool = False) -> str:
-    """The pool's URL. A missing one is created, with the dead-letter queue NAME-dead; both keep messages as long as
-    SQS allows, and a job that expires is dead-lettered. Raises NotAPool or CallFailed."""
+    """Looks up a pool, checks its tags, and returns its URL. A missing one is created, with the dead-letter queue
+    NAME-dead; both keep messages as long as SQS allows, and a job that expires is dead-lettered. Raises NotAPool or
+    CallFailed."""
     try:
         url = await _get_url(client, location)
     except CallFailed as error:
@@ -79,7 +82,7 @@ async def _get_url(client: Actions, location: Location) -> str:
 
 
 async def _create(client: Actions, name: str) -> None:
-    """Many processes may do this at once: CreateQueue is idempotent."""
+    """Creates a pool and its dead-letter queue. Many processes may do this at once: CreateQueue is idempotent."""
     retention = {"MessageRetentionPeriod": str(RETENTION_S_MAX)}
     dead_name = name[: 80 - len(_DEAD)] + _DEAD
     dead = await client.find_queue(dead_name) or await client.create_queue(dead_name, attributes=retention)

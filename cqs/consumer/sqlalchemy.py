@@ -60,7 +60,8 @@ def define_tables(metadata: sa.MetaData) -> tuple[sa.Table, sa.Table]:
 
 
 def define_results_table(metadata: sa.MetaData) -> sa.Table:
-    """As `define_tables`, for `cqs_results`, which only an outbox with `keep_results` needs."""
+    """Adds `cqs_results` to the metadata, as `define_tables` adds the others. Only an outbox with `keep_results` needs
+    it."""
     return sa.Table(
         RESULTS,
         metadata,
@@ -87,11 +88,12 @@ def define_results_table(metadata: sa.MetaData) -> sa.Table:
 
 
 class SQLAlchemyOutbox:
-    """For `App(outbox=...)`. Takes the jobs whose `transaction` is a session or connection on the database of `engine`,
-    or of one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the
-    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError.
-    With `keep_results`, the first database and schema keeps each job's result for that long.
-    Raises ConfigError for a database that can't be used.
+    """Stores jobs in SQLAlchemy's transactions, so that a job is sent only if its transaction commits. Pass it to
+    `App(outbox=...)`. Takes the jobs whose `transaction` is a session or connection on the database of `engine`, or of
+    one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the PostgreSQL
+    `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError. With
+    `keep_results`, the first database and schema keeps each job's result for that long. Raises ConfigError for a
+    database that can't be used.
 
     `keep_completed` must outlast any duplicate of a job. The default covers 14 days in the pool, 14 in the dead-letter
     queue, and 14 in the pool again. A row that the server refuses is tried again within five minutes, and a job that is
@@ -150,12 +152,13 @@ class SQLAlchemyOutbox:
         return None if transaction is None else await _run_sync(transaction, functools.partial(self.add, job))
 
     def cancel(self, job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
-        """For `App.cancel`."""
+        """Removes a job from the outbox or from its pool, on behalf of `App.cancel`."""
         return cancel(self._databases, job_id, cancel_in_pool)
 
     def complete(self, transaction: Session | scoped_session[Any] | sa.Connection) -> bool:
-        """Records the current job in this transaction. False: an earlier run has committed, so do nothing. Raises
-        LookupError outside a job, LeaseLost, and ValueError for a connection that commits each statement.
+        """Records the current job in this transaction. Returns False if an earlier run has committed, and the handler
+        should then do nothing. Raises LookupError outside a job, LeaseLost, and ValueError for a connection that
+        commits each statement.
 
         If another run of the job has called it, this waits until that run commits or rolls back.
         """
@@ -168,7 +171,7 @@ class SQLAlchemyOutbox:
         return self._open(connection).complete()
 
     async def complete_async(self, transaction: AsyncSession | async_scoped_session[Any] | AsyncConnection) -> bool:
-        """As `complete`."""
+        """Records the current job in an async transaction, as `complete` does."""
         return await _run_sync(transaction, self.complete)
 
     def _open(self, connection: sa.Connection) -> Tables:
@@ -205,7 +208,8 @@ class _Database:
 
 
 def _identify(engine: sa.Engine | AsyncEngine) -> object:
-    """Equal for engines that are known to reach one database. An engine shares its dialect only with its copies."""
+    """Returns a value that is equal for engines that are known to reach one database. An engine shares its dialect only
+    with its copies."""
     path = engine.url.database
     return os.path.abspath(path) if engine.dialect.name == "sqlite" and path else engine.dialect
 
@@ -228,7 +232,8 @@ class _Connector:
 
 
 class _AsyncConnector(threading.local):
-    """Async connections belong to an event loop, so each thread gets a loop and a pool."""
+    """Runs statements on an async engine for blocking callers. Async connections belong to an event loop, so each
+    thread gets a loop and a pool."""
 
     def __init__(self, engine: AsyncEngine) -> None:
         self._engine = engine
@@ -279,7 +284,8 @@ def _get_connection(transaction: object) -> sa.Connection:
 
 
 async def _run_sync(transaction: object, function: Callable[[Any], _T]) -> _T:
-    """A blocking session blocks the loop here, as it does in its owner's other statements."""
+    """Calls the function with the blocking form of a session or connection. A blocking session blocks the loop here, as
+    it does in its owner's other statements."""
     if not isinstance(transaction, Session | scoped_session | sa.Connection):
         from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 

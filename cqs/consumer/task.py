@@ -29,7 +29,8 @@ R = TypeVar("R")
 
 @dataclass(unsafe_hash=True)  # never changed, but not frozen, so that tests can patch it
 class Task(Generic[P, R]):
-    """Made by `App.task` or `shared_task`. Calling it runs the function here and now."""
+    """Wraps a function so that calls of it can be enqueued as jobs. `App.task` and `shared_task` make one. Calling it
+    runs the function here and now."""
 
     _handler: Handler
     _pool: str | None = None
@@ -72,7 +73,7 @@ class Task(Generic[P, R]):
         transaction: object | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Self:
-        """A copy that enqueues with these options, and with those that it had.
+        """Returns a copy that enqueues with these options, and with those that it had.
 
         `zone` is TENANT or TENANT/ANYTHING. `priority` orders a zone's jobs, from 0 (first) to 9. A job starts no
         sooner than after `delay` seconds (rounded up), or than `at`. While a job with this `key` exists in the zone,
@@ -111,8 +112,9 @@ class Task(Generic[P, R]):
         return task
 
     async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
-        """Returns the job's id once the job is durable; for a repeated key, the id of the first. Raises TypeError for
-        arguments that would not arrive as they are, NotAPool, or CallFailed; with an outbox, also ValueError.
+        """Enqueues a job with these arguments, and returns its id once it is durable. For a repeated key, it returns
+        the id of the first job. Raises TypeError for arguments that would not arrive as they are, NotAPool, or
+        CallFailed; with an outbox, also ValueError.
 
         An annotated argument may be a Pydantic model or of any type that msgspec supports. An annotation is ignored if
         it uses a name that is imported only under TYPE_CHECKING.
@@ -132,7 +134,7 @@ class Task(Generic[P, R]):
             return job_id
 
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
-        """As `enqueue`, for code without an event loop. Thread-safe."""
+        """Enqueues a job as `enqueue` does, for code without an event loop. Thread-safe."""
         with ExitStack() as middleware:
             job = self._prepare(args, kwargs, middleware)
             if (outbox := self._get_outbox()) and (stored := outbox.add(_to_stored(job), self._transaction)):
@@ -178,7 +180,7 @@ def _compute_due_ms(job: PreparedJob) -> int:
 
 
 def _to_stored(job: PreparedJob) -> PreparedJob:
-    """A copy that can be sent later. Raises ValueError or ConfigError."""
+    """Returns a copy that can be sent later. Raises ValueError or ConfigError."""
     job = msgspec.structs.replace(job, delay_s=None, at_ms=_compute_due_ms(job) if job.delay_s else job.at_ms)
     locate(job.pool, None)
     messages.check(job)

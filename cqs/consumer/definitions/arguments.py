@@ -26,11 +26,12 @@ _split = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class UnknownArgument(TypeError):
-    """A job names a parameter that the function lacks; a newer version of the application may have it."""
+    """Raised when a job names a parameter that the function lacks; a newer version of the application may have it."""
 
 
 class Arguments:
-    """Each travels by its name, also those of `**kwargs`. Those of `*args` are a list called `*`."""
+    """Encodes the arguments of one function as a JSON object, and decodes them by its annotations. Each argument is
+    stored under its name, also those of `**kwargs`. Those of `*args` are a list called `*`."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         """Raises TypeError for an annotation that can't be used."""
@@ -58,7 +59,7 @@ class Arguments:
         self._reserved = {_REST, *self._positional_only}
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
-        """Raises TypeError, which names the argument."""
+        """Returns the arguments of a call as JSON. Raises TypeError, which names the argument."""
         if not self._reserved.isdisjoint(kwargs):
             raise TypeError(f"`{min(self._reserved & kwargs.keys())}` can't be passed by keyword")
         encoded, given = {}, dict(zip(self._positional, args, strict=False), **kwargs)
@@ -74,7 +75,8 @@ class Arguments:
         return msgspec.Raw(_encode(encoded))
 
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
-        """Raises UnknownArgument, TypeError, ValueError, or whatever an annotated class raises."""
+        """Returns a job's arguments by name, converted to their annotated types. Raises UnknownArgument, TypeError,
+        ValueError, or whatever an annotated class raises."""
         given, decoded = _split(arguments), {}
         for name in given.keys() - self._codecs.keys():
             self._get_codec(name)  # before other faults, which a newer version may not find
@@ -88,6 +90,7 @@ class Arguments:
         return decoded
 
     def call(self, function: Callable[..., Any], decoded: dict[str, Any]) -> Any:
+        """Calls the function with what `decode` has returned, passing by position the arguments that need it."""
         if _REST not in decoded and not self._positional_only:
             return function(**decoded)
         named, parameters = dict(decoded), self._signature.parameters
@@ -102,7 +105,7 @@ class Arguments:
 
 
 def read_signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Does not fail on an annotation with an undefined name."""
+    """Returns the function's signature, even if an annotation has an undefined name."""
     if sys.version_info >= (3, 14):
         import annotationlib
 
@@ -111,7 +114,8 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
 
 
 def _resolve(annotation: Any, namespace: dict[str, Any]) -> Any:
-    """An annotation with a name that exists only for type checkers counts as none."""
+    """Evaluates an annotation to a type. An annotation with a name that exists only for type checkers counts as
+    none."""
     if annotation is inspect.Parameter.empty or annotation is object:
         return Any
     holder = types.SimpleNamespace(__annotations__={"": annotation})
@@ -122,7 +126,7 @@ def _resolve(annotation: Any, namespace: dict[str, Any]) -> Any:
 
 
 class _Codec:
-    """Of one parameter."""
+    """Encodes and decodes the values of one parameter."""
 
     decode: Callable[[msgspec.Raw], Any]
 
@@ -146,7 +150,7 @@ class _Codec:
 
 
 def _is_model(cls: object) -> bool:
-    """Pydantic is used only if the application has imported it."""
+    """Returns whether the class is a Pydantic model. Pydantic is used only if the application has imported it."""
     return "pydantic" in sys.modules and sys.modules["pydantic"].BaseModel in getattr(cls, "__mro__", ())
 
 
@@ -155,7 +159,7 @@ def _has_model(annotation: object) -> bool:
 
 
 def _simplify(value: Any) -> object:
-    """What is encoded for a value that msgspec does not know."""
+    """Returns what is encoded for a value that msgspec does not know."""
     if _is_model(type(value)):
         return value.model_dump(mode="json", by_alias=True, round_trip=True, exclude=_find_unset(value))
     if isinstance(value, str):
@@ -169,8 +173,8 @@ def _simplify(value: Any) -> object:
 
 
 def _find_unset(value: Any) -> dict[object, object]:
-    """The fields that are not sent, so that they arrive unset, as Pydantic's `exclude`. A value from a default factory
-    is sent, and so is a literal, which may tell the members of a union apart."""
+    """Returns the fields that are not sent, so that they arrive unset, as Pydantic's `exclude`. A value from a default
+    factory is sent, and so is a literal, which may tell the members of a union apart."""
     if _is_model(type(value)):
         fields, found = type(value).model_fields, {}
         for name, field in fields.items():
@@ -187,7 +191,7 @@ def _find_unset(value: Any) -> dict[object, object]:
 
 
 def _build(cls: Any, value: object) -> object:
-    """The reverse of `_simplify`."""
+    """Builds an instance of a class that msgspec does not know, from what `_simplify` made of it."""
     if _is_model(cls):
         return cls.model_validate_json(_encode(value))
     for plain in _PLAIN:
@@ -255,7 +259,7 @@ def _expand(expected: Iterable[schema.Type]) -> Iterator[schema.Type]:
 
 
 def _list_inner(expected: Iterable[schema.Type], part: str, place: object = None) -> Iterator[schema.Type]:
-    """What the annotations say of the keys, values or items, or of the field with this name or position."""
+    """Yields what the annotations say of the keys, values or items, or of the field with this name or position."""
     for one in expected:
         if hasattr(one, part):
             yield getattr(one, part)

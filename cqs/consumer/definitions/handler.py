@@ -32,7 +32,7 @@ _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
 
 class Body(msgspec.Struct, omit_defaults=True):
-    """The members are those of `PreparedJob`."""
+    """Holds the JSON body of a job's message. The members are those of `PreparedJob`."""
 
     task: str
     args: msgspec.Raw = msgspec.Raw(b"{}")
@@ -52,7 +52,7 @@ decode_body = msgspec.json.Decoder(Body).decode
 
 
 class JobSender(Protocol):
-    """What a task needs of its app's `Producer`."""
+    """Sends a job to its pool and returns its id. An app's `Producer` implements it."""
 
     def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]: ...
 
@@ -61,7 +61,8 @@ class JobSender(Protocol):
 
 @dataclass(eq=False)
 class Handler:
-    """The members are explained at `App.task`."""
+    """Holds a task's function with its policy for retries, timeouts and keys, and calls it inside the middleware. The
+    members are explained at `App.task`."""
 
     function: Callable[..., Any]
     name: str
@@ -127,7 +128,7 @@ class Handler:
 
     @cached_property
     def _arguments(self) -> Arguments:
-        """Built at first use, when the names in the annotations are defined."""
+        """The codec of the arguments. It is built at first use, when the names in the annotations are defined."""
         try:
             return Arguments(self.function)
         except TypeError as error:
@@ -142,7 +143,8 @@ class Handler:
         return f"{self.name}:{key}" if self.key_scope == "task" else str(key)
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
-        """Raises TypeError for arguments that a worker would refuse, or would get changed."""
+        """Returns the arguments of an enqueue as JSON. Raises TypeError for arguments that a worker would refuse, or
+        would get changed."""
         arguments = self._arguments
         try:
             return arguments.encode(args, kwargs)
@@ -150,7 +152,7 @@ class Handler:
             raise TypeError(f"the arguments do not fit {self.name}: {error}") from error
 
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
-        """The function's arguments, by name. Raises as `Arguments.decode`."""
+        """Returns the function's arguments, by name. Raises as `Arguments.decode`."""
         return self._arguments.decode(arguments)
 
     def is_expired(self, body: Body, now_ms: float) -> bool:
@@ -193,5 +195,5 @@ class Handler:
         return result
 
     def choose_backoff_s(self, attempt: int) -> float:
-        """The delay after this attempt has failed: exponential, and then cut by up to a half at random."""
+        """Returns the delay after this attempt has failed: exponential, and then cut by up to a half at random."""
         return min(self.backoff * 2.0 ** min(attempt - 1, 64), self.max_backoff) * random.uniform(0.5, 1)

@@ -20,13 +20,15 @@ if TYPE_CHECKING:
 
 
 class Service(Protocol):
-    """Background work of a worker. All methods are called in one thread of its own, and may block."""
+    """Does periodic background work in a worker, such as relaying an outbox. All methods are called in one thread of
+    its own, and may block."""
 
     def start(self, registry: CollectorRegistry) -> None:
-        """Called before any job is fetched. A ConfigError ends the worker."""
+        """Prepares the service, before any job is fetched. A ConfigError ends the worker."""
 
     def run_once(self) -> float:
-        """Returns the seconds until the next call; 0 = more work is waiting. If it raises, it is called again later."""
+        """Does one round of work, and returns the seconds until the next, or 0 if more work is waiting. If it raises,
+        it is called again later."""
 
     def stop(self) -> None: ...
 
@@ -38,13 +40,14 @@ class Outbox(Protocol):
         """Adds to the `App` the services that send the stored jobs."""
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
-        """Returns the job's id, or None if there is no transaction, so that the job is to be sent at once."""
+        """Stores the job in the transaction, and returns its id. Returns None if there is no transaction, so that the
+        job is to be sent at once."""
 
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None: ...
 
 
 class Ending(Protocol):
-    """What `Results` needs of an `Outcome`."""
+    """Describes how an attempt ended, with the members of `Outcome` that `Results` stores."""
 
     @property
     def name(self) -> str: ...
@@ -63,27 +66,28 @@ class Results(Protocol):
     logged if it is given up. It is waited for briefly, by the method or through the future that this returns."""
 
     def get(self, job_id: str) -> JobResult | None:
-        """Blocks. Raises ConfigError for a missing table, TimeoutError, or the errors of the database."""
+        """Reads the job's status and result, or returns None if it is unknown. The call blocks. Raises ConfigError for
+        a missing table, TimeoutError, or the errors of the database."""
 
     def add(self, jobs: Sequence[PreparedJob]) -> None:
         """Records that these jobs wait, unless they have a status."""
 
     def add_sent(self, job: PreparedJob, job_id: str) -> None:
-        """As `add`, for a job that has got its id from the server."""
+        """Records that a job waits, under the id that the server has given it."""
 
     def add_unsent(self, job_id: str) -> None:
-        """As `add`, if the job is in the outbox, so that its status outlives its row there."""
+        """Records that a job in the outbox waits, so that its status outlives its row there."""
 
     def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
-        """Without an id, it is the newest unfinished job with this key."""
+        """Records that a job was cancelled. Without an id, it is the newest unfinished job with this key."""
 
     def record_duplicate(self, job: PreparedJob, original_id: str) -> None:
-        """The server has not stored the job, because another has its key."""
+        """Records that the server has not stored the job, because another has its key."""
 
     def record_start(self, job: Job, arguments: bytes) -> Future[None]: ...
 
     def encode_value(self, value: object) -> str:
-        """As JSON. Raises for a value that can't be stored."""
+        """Returns a handler's return value as JSON. Raises for a value that can't be stored."""
 
     def record_end(self, job: Job, outcome: Ending) -> Future[None]: ...
 
@@ -93,7 +97,7 @@ class Results(Protocol):
 
 @dataclass
 class Hooks:
-    """Those of one app, in the order of their registration."""
+    """Holds an app's hooks, middleware and services, in the order of their registration, and its outbox."""
 
     on_start: list[Callable[[], object]] = field(default_factory=list)
     on_stop: list[Callable[[], object]] = field(default_factory=list)
@@ -109,7 +113,7 @@ class Hooks:
     around_async_hook: Callable[[], AbstractAsyncContextManager[object]] = nullcontext
 
     async def start(self) -> None:
-        """Raises what a hook raises."""
+        """Calls the start hooks in order. Raises what a hook raises."""
         for hook in self.on_start:
             await self._call(hook)
 
@@ -137,7 +141,8 @@ class Hooks:
         await asyncio.gather(*map(call, self.get_failure_hooks(failure.outcome)))
 
     async def _call(self, hook: Callable[[], object]) -> None:
-        """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""
+        """Calls a hook, plain or async. A plain hook runs in a thread, as a plain handler does: Django refuses queries
+        on an event loop."""
 
         def call_plain() -> object:
             with self.around_plain_hook(), ForkBoundary():

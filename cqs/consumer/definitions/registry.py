@@ -18,9 +18,11 @@ from cqs.consumer.task import P, R, Task
 
 
 class Registry(ABC):
+    """Provides the `task` decorator. A subclass decides where the declared tasks are kept."""
+
     @abstractmethod
     def _add(self, handler: Handler) -> None:
-        """Raises ValueError if the task can't be added."""
+        """Keeps a newly declared task. Raises ValueError if the task can't be added."""
 
     @overload
     def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
@@ -129,8 +131,8 @@ class Registry(ABC):
 
 
 class SharedRegistry(Registry):
-    """The tasks that are declared apart from an app. A module may be imported before its app discovers it, or be half
-    imported then, so tasks and apps are matched whichever comes first."""
+    """Holds the tasks of `shared_task`, and hands each to the app that discovers its module. A module may be imported
+    before its app discovers it, or be half imported then, so tasks and apps are matched whichever comes first."""
 
     def __init__(self) -> None:
         self._handlers: list[Handler] = []
@@ -146,11 +148,12 @@ class SharedRegistry(Registry):
             self._takers.append((module, take))
 
     def list_untaken(self) -> list[str]:
-        """The imported tasks that no app has discovered, each with its module."""
+        """Returns the imported tasks that no app has discovered, each with its module."""
         return sorted(f"{one.function.__module__}.{one.name}" for one in self._handlers if one.producer is None)
 
     def list_unimported(self) -> list[str]:
-        """The modules below discovered packages that nothing has imported: those in folders without `__init__.py`."""
+        """Returns the modules below discovered packages that nothing has imported: those in folders without
+        `__init__.py`."""
         return sorted({name for package, _ in self._takers for name in _list_modules(package)} - sys.modules.keys())
 
     def _add(self, handler: Handler) -> None:

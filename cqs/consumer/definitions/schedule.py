@@ -25,6 +25,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Schedule:
+    """Computes a periodic task's ticks: the times at which its cron expression says that it is due."""
+
     def __init__(self, task: str, cron: str, timezone: str | tzinfo) -> None:
         """Raises ValueError, which names the task."""
         try:
@@ -44,7 +46,7 @@ class Schedule:
             raise ValueError(f"task {task}: cron is {cron!r} ({fault}); expected one such as '30 4 * * MON'") from error
 
     def list_ticks(self, after: datetime) -> Iterator[datetime]:
-        """In UTC, and in order."""
+        """Yields the ticks after a time, in order and in UTC."""
         choices = (min,) if self._is_fixed else (min, max)
         for tick in heapq.merge(*(self._match(after, choose) for choose in choices)):
             if tick > after:
@@ -65,7 +67,7 @@ class Schedule:
         return moment.astimezone(self._zone).replace(tzinfo=None, fold=0)
 
     def _find_moments(self, reading: datetime) -> list[datetime]:
-        """None if the clocks skip this reading."""
+        """Returns the moments in UTC at which the wall clock shows this reading, or none if the clocks skip it."""
         near = (reading.replace(tzinfo=UTC) + timedelta(days=days) for days in (-1, 1))
         moments = (one + (reading - self._read_clock(one)) for one in near)
         return [moment for moment in moments if self._read_clock(moment) == reading]
@@ -75,8 +77,8 @@ class Schedule:
 
 
 def is_obsolete(job: Job, schedule: Schedule | None) -> bool:
-    """Whether the job was enqueued ahead for a schedule that has changed since. Raises Snooze while it is unclear
-    whether the job or this worker is the outdated one."""
+    """Returns whether the job was enqueued ahead for a schedule that has changed since. Raises Snooze while it is
+    unclear whether the job or this worker is the outdated one."""
     if job.scheduled_at is None or job.attempt > 1 or (schedule is not None and job.scheduled_at in schedule):
         return False
     if datetime.now(UTC) < job.scheduled_at + DEPLOYMENT:

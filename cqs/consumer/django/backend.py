@@ -58,7 +58,8 @@ _registering = threading.Lock()
 
 
 class DjangoTask(_BaseTask):
-    """When a job calls it as a function, it can't complete that job."""
+    """Extends Django's task so that a direct call is told apart from a job's run. When a job calls it as a function, it
+    can't complete that job."""
 
     __slots__ = ()
 
@@ -70,7 +71,8 @@ class DjangoTask(_BaseTask):
 
 
 class Backend(_Base):
-    """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone.
+    """Enqueues the tasks of Django's Tasks framework as jobs of an `App`. The option `app` is the dotted path of an
+    `App`; the others are those of `App.task`. A queue is a zone.
 
     For other options or another `pool`, add a second backend. A `soft_timeout` moves all plain tasks of its backend
     into child processes. An async task has its own thread and event loop, and async middleware does not run around it.
@@ -88,7 +90,8 @@ class Backend(_Base):
         return self._load_app().hooks.results is not None
 
     def validate_task(self, task: Any) -> None:
-        """Django's reference allows a timedelta as `run_after`, but its own check fails on one."""
+        """Checks a Django task, and registers it with the app. Django's reference allows a timedelta as `run_after`,
+        but its own check fails on one."""
         super().validate_task(_alter(task, run_after=None) if isinstance(task.run_after, timedelta) else task)
         self._register(task, task.module_path)
 
@@ -113,7 +116,8 @@ class Backend(_Base):
         return result
 
     def get_result(self, result_id: str) -> Any:
-        """A job that was cancelled, or whose return value could not be stored, has failed."""
+        """Returns a job's stored status as Django's `TaskResult`. A job that was cancelled, or whose return value could
+        not be stored, has failed."""
         app = self._load_app()
         if app.hooks.results is None:
             raise NotImplementedError("results are not stored; give the App a DjangoOutbox(keep_results=...)")
@@ -152,14 +156,15 @@ class Backend(_Base):
         return app
 
     def _find_declared(self, task: Any) -> Any:
-        """The task as it was before `using`."""
+        """Returns the task as it was before `using`."""
         found = getattr(sys.modules.get(task.func.__module__), task.func.__qualname__, None)
         if isinstance(found, _framework.Task) and found.func is task.func:
             return found
         return _defined.get((self._load_app(), task.module_path), task)
 
     def _choose_name(self, declared: Any) -> str:
-        """The plain path, which older workers know too, if every worker runs that with this backend's options."""
+        """Returns the task's name for a message. It is the plain path, which older workers know too, if every worker
+        runs that with this backend's options, and otherwise PATH@ALIAS."""
         if declared.backend == self.alias:
             return str(declared.module_path)
         backends = _list_backends(self._load_app())
@@ -226,7 +231,8 @@ class Backend(_Base):
         return Returned(value)
 
     def _finish(self, result: Any, status: object, value: object) -> None:
-        """A receiver that fails is logged; it does not repeat the job."""
+        """Sets the result's final status, and sends the signal `task_finished`. A receiver that fails is logged; it
+        does not repeat the job."""
         for name, member in (("status", status), ("finished_at", timezone.now()), ("_return_value", value)):
             object.__setattr__(result, name, member)  # frozen; the framework's own backends change it this way
         _signals.task_finished.send_robust(type(self), task_result=result)
@@ -244,7 +250,7 @@ def register_all(app: App) -> None:
 
 
 def _list_backends(app: App) -> list[Backend]:
-    """Imports no other app."""
+    """Returns the configured backends that use this app. Imports no other app."""
     backends = []
     for alias, parameters in settings.TASKS.items():
         module, _, name = str(parameters.get("OPTIONS", {}).get("app")).rpartition(".")
@@ -254,7 +260,7 @@ def _list_backends(app: App) -> list[Backend]:
 
 
 def _alter(task: Any, **changes: object) -> Any:
-    """As `using`, but without a check."""
+    """Returns a changed copy of a Django task, as `using` does, but without validating it."""
     altered = object.__new__(type(task))
     for field in dataclasses.fields(task):
         object.__setattr__(altered, field.name, changes.get(field.name, getattr(task, field.name)))
@@ -275,7 +281,8 @@ def _read_choices(declared: Any, headers: Mapping[str, str]) -> Any:
 
 
 def _convert_status(stored: JobResult) -> tuple[object, list[Any]]:
-    """With the errors. Django expects the class of an exception in each, and one for each job that has failed."""
+    """Returns a job's status and errors in Django's types. Django expects the class of an exception in each, and one
+    for each job that has failed."""
     errors = [(one.exception or "cqs.consumer.PermanentError", one.traceback or one.reason) for one in stored.errors]
     if stored.status == "cancelled":
         errors.append(("concurrent.futures.CancelledError", "the job was cancelled"))
@@ -291,5 +298,6 @@ def _localize(time: datetime | None) -> datetime | None:
 
 
 def _convert_priority(priority: int) -> int:
-    """From 100 (first) … -100 to 0 (first) … 9. Only the default becomes the default."""
+    """Converts Django's priority, from 100 (first) to -100, into a pool's, from 0 (first) to 9. Only the default
+    becomes the default."""
     return PRIORITY_DEFAULT + (-math.ceil(priority / 20) if priority > 0 else math.ceil(-priority / 25))

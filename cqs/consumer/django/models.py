@@ -6,6 +6,8 @@ from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, RESULTS
 
 
 class OutboxJob(models.Model):
+    """Holds a job that has committed, until a relay has sent it to its pool."""
+
     id = models.TextField(primary_key=True)
     pool = models.TextField()
     job = models.TextField()
@@ -23,6 +25,8 @@ class OutboxJob(models.Model):
 
 
 class CompletedJob(models.Model):
+    """Records that a job's effects have committed, so that a second run can skip them."""
+
     id = models.TextField(primary_key=True)
     at_ms = models.BigIntegerField()
 
@@ -32,6 +36,8 @@ class CompletedJob(models.Model):
 
 
 class StoredResult(models.Model):
+    """Holds a job's status, errors and return value, for `App.get_result`."""
+
     id = models.TextField(primary_key=True)
     task = models.TextField()
     zone = models.TextField()

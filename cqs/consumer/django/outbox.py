@@ -28,11 +28,12 @@ _log = logging.getLogger("cqs.consumer")
 
 
 class DjangoOutbox:
-    """For `App(outbox=...)`. Takes the jobs that are enqueued in a transaction of the database `using`, and with
+    """Stores jobs in Django's transactions, so that a job is sent only if its transaction commits. Pass it to
+    `App(outbox=...)`. Takes the jobs that are enqueued in a transaction of the database `using`, and with
     `transaction=True` also those outside one. With a list of databases, it takes those of each, `transaction` may name
     one, and an enqueue in a transaction of any other raises ConfigError. In each database, jobs may be in each of the
-    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too.
-    With `keep_results`, the first database and schema keeps each job's result for that long.
+    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too. With
+    `keep_results`, the first database and schema keeps each job's result for that long.
 
     If several listed databases are in a transaction, `transaction` must name one. If none is, True means the first. The
     connections of the outbox and of results do not come from Django's pool. `keep_completed` is as for
@@ -88,13 +89,13 @@ class DjangoOutbox:
         return await sync_to_async(self.add)(job, transaction)
 
     def cancel(self, job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
-        """For `App.cancel`."""
+        """Removes a job from the outbox or from its pool, on behalf of `App.cancel`."""
         return cancel(self._databases, job_id, cancel_in_pool)
 
     def complete(self, using: str | None = None) -> bool:
-        """Records the current job in the current transaction, or in that of the database `using`. False: an earlier run
-        has committed, so do nothing. Raises LookupError outside a job, LeaseLost, and TransactionManagementError
-        outside a transaction.
+        """Records the current job in the current transaction, or in that of the database `using`. Returns False if an
+        earlier run has committed, and the handler should then do nothing. Raises LookupError outside a job, LeaseLost,
+        and TransactionManagementError outside a transaction.
 
         If another run of the job has called it, this waits until that run commits or rolls back.
         """
@@ -109,7 +110,8 @@ class DjangoOutbox:
         return [_open(connections[alias]) for alias in self._aliases if connections[alias].in_atomic_block]
 
     def _find_transaction(self, remedy: str) -> str | None:
-        """The outbox's database that is in a transaction. Django does not record which of several began last."""
+        """Returns the outbox's database that is in a transaction. Django does not record which of several began
+        last."""
         found = [alias for alias in self._aliases if _is_in_transaction(connections[alias])]
         if len(found) > 1:
             found = [alias for alias in found if not _is_in_test_case(connections[alias])] or found[:1]
@@ -179,20 +181,20 @@ class _Database:
 
 
 def _leave_pool(connection: Any) -> None:
-    """For the connection of one of our threads. Requests that wait for that thread may hold all of Django's pool, and
-    jobs may need it."""
+    """Makes the connection of one of the outbox's threads bypass Django's connection pool. Requests that wait for that
+    thread may hold all of Django's pool, and jobs may need it."""
     if connection.connection is None and (options := connection.settings_dict["OPTIONS"]).get("pool"):
         others = {name: value for name, value in options.items() if name != "pool"}
         connection.settings_dict = connection.settings_dict | {"OPTIONS": others}
 
 
 def _is_in_test_case(connection: Any) -> bool:
-    """Whether its only transaction is the one that `TestCase` opens on every database."""
+    """Returns whether its only transaction is the one that `TestCase` opens on every database."""
     return connection.in_atomic_block and getattr(connection.atomic_blocks[-1], "_from_testcase", False)
 
 
 def _is_in_transaction(connection: Any) -> bool:
-    """Does not connect."""
+    """Returns whether a statement would be part of a transaction, without connecting."""
     is_open = connection.connection is not None
     commits_each = connection.get_autocommit() if is_open else connection.settings_dict["AUTOCOMMIT"]
     return connection.in_atomic_block or not commits_each

@@ -8,7 +8,8 @@ from typing import Any
 
 
 class Returned:
-    """A return value that is converted when it is stored, like a model of Pydantic. So an error can't fail its job."""
+    """Wraps a return value so that it is converted only when it is stored, like a model of Pydantic. An error in the
+    conversion then can't fail the job."""
 
     def __init__(self, value: object) -> None:
         self._value = value
@@ -18,7 +19,8 @@ class Returned:
 
 
 def normalize(value: object) -> Any:
-    """Raises ValueError for bytes that are not UTF-8. Leaves other types that Django refuses, such as a datetime."""
+    """Converts a value to the plain types of JSON. Raises ValueError for bytes that are not UTF-8. Leaves other types
+    that Django refuses, such as a datetime."""
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, str):

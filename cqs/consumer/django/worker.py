@@ -24,7 +24,8 @@ def set_up() -> None:
 
 
 def discover(app: App, module: str = "tasks") -> None:
-    """`App.discover` for the module of this name in each installed app that has one. Call it in `AppConfig.ready`."""
+    """Calls `App.discover` for the module of this name in each installed app that has one. Call it in
+    `AppConfig.ready`."""
     for config in apps.get_app_configs():
         if module_has_submodule(config.module, module):
             app.discover(f"{config.name}.{module}")
@@ -42,8 +43,9 @@ def install(app: App) -> None:
 
 
 def manage_connections(app: App, *, may_keep: bool) -> None:
-    """Wraps hooks, jobs and all middleware. Only a worker process may keep connections: after `run_until_idle`, those
-    of its threads would stop Django from dropping a test's database."""
+    """Makes the app close or renew Django's connections around hooks, jobs and all middleware. Only a worker process
+    may keep connections: after `run_until_idle`, those of its threads would stop Django from dropping a test's
+    database."""
     others = [
         one for one in app.hooks.around_run if one not in (_renew_connections, _close_connections, _use_own_thread)
     ]
@@ -66,7 +68,8 @@ def _close_connections(_job: Job | None = None) -> Iterator[None]:
 
 @contextmanager
 def _renew_connections(_job: Job) -> Iterator[None]:
-    """A kept connection is tried first: if the database has dropped it, that must not cost the job an attempt."""
+    """Closes broken connections before a job, and old ones after it. A kept connection is tried first: if the database
+    has dropped it, that must not cost the job an attempt."""
     reset_queries()
     for connection in _list_open():
         if not connection.is_usable():
@@ -79,7 +82,8 @@ def _renew_connections(_job: Job) -> Iterator[None]:
 
 @asynccontextmanager
 async def _use_own_thread(_job: Job | None = None) -> AsyncIterator[None]:
-    """Otherwise the queries of all async jobs would wait for one thread, and share its connection."""
+    """Gives an async job a thread of its own for its queries. Otherwise the queries of all async jobs would wait for
+    one thread, and share its connection."""
     async with ThreadSensitiveContext():
         try:
             yield

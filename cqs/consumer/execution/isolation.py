@@ -18,8 +18,9 @@ START_S_MIN, START_FACTOR = 60.0, 3
 
 
 class IsolatingRunner:
-    """A `Runner`. If the application can't start a second time, as when a start hook opens a port or waits
-    for a lock, all runs here. `began_s` is when this process began to import it."""
+    """Runs plain handlers that have a soft timeout in child processes, and all others in this one. Implements `Runner`.
+    If the application can't start a second time, as when a start hook opens a port or waits for a lock, all runs here.
+    `began_s` is when this process began to import it."""
 
     def __init__(self, hooks: Hooks, children: Processes, began_s: float) -> None:
         self._began_s = began_s

@@ -47,6 +47,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 @dataclass(frozen=True)
 class Options:
+    """Says which application the child processes load, how many there are, and when one is replaced."""
+
     directory: str
     target: str
     endpoint: str | None
@@ -58,10 +60,12 @@ class Options:
 
 
 class _KilledAtStart(CannotStart):
-    """A signal has ended a child before it was ready."""
+    """Raised when a signal has ended a child before it was ready."""
 
 
 class _Process:
+    """Starts one child process, and exchanges pickled messages with it."""
+
     def __init__(self, options: Options) -> None:
         """Raises OSError."""
         self.jobs = 0
@@ -95,12 +99,12 @@ class _Process:
         self._child.send(pickle.dumps(message))
 
     async def receive(self) -> object:
-        """None if it has ended."""
+        """Returns the child's next message, or None if it has ended."""
         frame = await self._inbox.get()
         return None if frame is None else pickle.loads(frame)
 
     async def receive_soon(self) -> object:
-        """As `receive`, but kills it after STOP_S_MAX."""
+        """Waits for the next message as `receive` does, but kills the child after STOP_S_MAX."""
         limit = asyncio.get_running_loop().call_later(STOP_S_MAX, self.kill)
         try:
             return await self.receive()
@@ -140,7 +144,8 @@ class _Process:
 
 
 class Processes:
-    """A `Runner`."""
+    """Runs each attempt in an idle child process, and replaces the children that die or reach a limit. Implements
+    `Runner`."""
 
     def __init__(self, options: Options) -> None:
         self._options = options
@@ -153,7 +158,8 @@ class Processes:
         self._changed = asyncio.Event()
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
-        """Raises ConfigError or CannotStart if one of the first children can't start. Later ones are tried again."""
+        """Starts the children, and waits until they are ready. Raises ConfigError or CannotStart if one of the first
+        children can't start. Later ones are tried again."""
         self._on_capacity = on_capacity
         starts = [asyncio.get_running_loop().create_future() for _ in range(self._options.count)]
         self._supervisors = [asyncio.create_task(self._supervise(started)) for started in starts]
@@ -164,7 +170,8 @@ class Processes:
             raise
 
     async def prepare(self, attempt: Attempt) -> None:
-        """No more children start at once than there are cores: short jobs soon find one that is free again."""
+        """Waits for an idle child, and starts more up to `count_max`. No more children start at once than there are
+        cores: short jobs soon find one that is free again."""
         self._waiting += 1
         while not self._idle and not attempt.job.is_cancelled and self._options.count_max:
             if self._is_failing and not self._busy:

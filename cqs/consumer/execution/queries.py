@@ -14,7 +14,7 @@ CANCEL_S_MAX = 5.0
 
 
 def cancel_query(stack: Iterable[FrameType]) -> bool:
-    """True: one of the frames waits for a query, and the server has been asked to end it with an error."""
+    """Asks PostgreSQL to cancel the query for which one of the frames waits. Returns whether it did ask."""
     psycopg = sys.modules.get("psycopg")
     if psycopg is None or not hasattr(psycopg, "Connection"):
         return False

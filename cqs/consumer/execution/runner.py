@@ -24,6 +24,8 @@ _NO_LIMIT = nullcontext()
 
 @dataclass(slots=True, eq=False)
 class Attempt:
+    """Holds what a runner needs to run one delivery of a job."""
+
     job: Job
     handler: Handler
     body: Body
@@ -36,7 +38,7 @@ class Attempt:
 
 
 class Runner(Protocol):
-    """Where handlers run. Used from one event loop."""
+    """Runs handlers and hooks, in this process or in others. It is used from one event loop."""
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
         """Runs the start hooks. A runner that can take only so many attempts at once reports each new number."""
@@ -45,7 +47,8 @@ class Runner(Protocol):
         """Waits until an attempt with a soft timeout can start at once. That time is not the job's."""
 
     async def run(self, attempt: Attempt) -> Outcome:
-        """Needs a task and a context of its own. The outcome of a job that `is_cancelled` means nothing."""
+        """Calls the job's handler, or its failure hooks, and returns the outcome. Needs a task and a context of its
+        own. The outcome of a job that `is_cancelled` means nothing."""
 
     def interrupt(self, attempt: Attempt) -> None:
         """Stops the handler, if it runs and can be stopped."""
@@ -55,6 +58,8 @@ class Runner(Protocol):
 
 
 class LocalRunner:
+    """Runs attempts in this process, with their in-line retries and soft timeouts. Implements `Runner`."""
+
     def __init__(self, hooks: Hooks, served: Calls | None = None) -> None:
         self._hooks = hooks
         self._threads = Threads(served)
@@ -70,7 +75,8 @@ class LocalRunner:
         pass
 
     async def run(self, attempt: Attempt) -> Outcome:
-        """Even `sys.exit()` or a stray CancelledError only fail the job."""
+        """Calls the job's handler, or its failure hooks. Even `sys.exit()` or a stray CancelledError only fail the
+        job."""
         CURRENT.set(attempt.job)
         if attempt.failed:
             await self._report(attempt, attempt.failed)
@@ -147,5 +153,5 @@ class LocalRunner:
 
 
 def _may_be_ctrl_c(error: BaseException) -> bool:
-    """Never in `cqs work`, which handles the signal."""
+    """Returns whether the error may come from Ctrl-C. It never does in `cqs work`, which handles the signal."""
     return isinstance(error, KeyboardInterrupt) and signal.getsignal(signal.SIGINT) is signal.default_int_handler

@@ -89,7 +89,8 @@ class SoftLimit:
             raise SoftTimeout(self._describe()) from error
 
     def withdraw(self) -> None:
-        """The job is no longer this attempt's, whose clean-up could now undo the work of the next one:
+        """Calls off the interruption, even one that is pending. The job is no longer this attempt's, whose clean-up
+        could now undo the work of the next one:
 
         attempt 1   blocking call ── SoftTimeout is pending ── timeout ──────────────── returns, would get it
         attempt 2                                                └── writes the file ──┘
@@ -117,9 +118,10 @@ class SoftLimit:
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(SoftTimeout))
 
     def _raise_here(self, _number: int, frame: FrameType | None) -> None:
-        """Signals are handled at a loop's jump, which CPython may count as outside a `try` around that loop. So in the
-        application's own code, `_follow` raises at the next instruction, unless a blocking call keeps it from that.
-        It also replaces the error of a cancelled query, which the driver must read to keep its connection usable."""
+        """Handles SIGALRM by raising SoftTimeout in the main thread. Signals are handled at a loop's jump, which
+        CPython may count as outside a `try` around that loop. So in the application's own code, `_follow` raises at the
+        next instruction, unless a blocking call keeps it from that. It also replaces the error of a cancelled query,
+        which the driver must read to keep its connection usable."""
         if not self._is_inside or self._reached:
             return
         is_first, self.has_raised = not self.has_raised, True
@@ -154,7 +156,8 @@ class SoftLimit:
         raise SoftTimeout from error
 
     def _is_replaced(self, frame: FrameType, raised: Any) -> bool:
-        """Whether a library raised this as SoftTimeout passed through it. Errors of the application's clean-up stay."""
+        """Returns whether a library raised this as SoftTimeout passed through it. Errors of the application's clean-up
+        stay."""
         _, error, traceback = raised
         is_leaving_block = dis.opname[frame.f_code.co_code[frame.f_lasti]] == "WITH_EXCEPT_START"
         if frame is self._reached and not (is_leaving_block and isinstance(sys.exception(), SoftTimeout)):
@@ -167,7 +170,8 @@ class SoftLimit:
 
 
 def _is_applications(frame: FrameType) -> bool:
-    """An application that is installed like a library is known by the frames that expect the exception."""
+    """Returns whether the frame runs the application's code, and not a library's. An application that is installed like
+    a library is known by the frames that expect the exception."""
     code, paths = frame.f_code, sysconfig.get_paths()
     if frame.f_globals.get("__name__", "").startswith("cqs."):
         return False

@@ -25,8 +25,8 @@ Calls = queue.SimpleQueue[Callable[[], object] | None]
 
 
 class Executor(ThreadPoolExecutor):
-    """For `asyncio.to_thread`. A few calls that hang would fill asyncio's own executor, which all jobs share. This one
-    has spare threads, and calls `on_stuck` when interrupted jobs hold all of those."""
+    """Runs the calls of `asyncio.to_thread` in a worker. A few calls that hang would fill asyncio's own executor, which
+    all jobs share. This one has spare threads, and calls `on_stuck` when interrupted jobs hold all of those."""
 
     def __init__(self, on_stuck: Callable[[], None]) -> None:
         super().__init__(ABANDONED_MAX + 32, "asyncio")
@@ -53,16 +53,17 @@ def serve(calls: Calls) -> None:
 
 
 class Threads:
-    """As many as there have been calls at once. Used from one event loop."""
+    """Runs functions in daemon threads, and starts another thread whenever all are busy. It is used from one event
+    loop."""
 
     def __init__(self, served: Calls | None = None) -> None:
-        """`served`: calls that one thread serves already."""
+        """`served` is a queue of calls that an existing thread already serves."""
         self._loop = asyncio.get_running_loop()
         self._calls: Calls = served or Calls()
         self._count, self._busy = int(served is not None), 0
 
     def start(self, function: Callable[[], object]) -> asyncio.Future[BaseException | None]:
-        """Calls it with the caller's context variables. The future gives what it raised."""
+        """Calls the function in a thread, with the caller's context variables. The future gives what it raised."""
         if self._busy == self._count:
             threading.Thread(target=serve, args=[self._calls], name=f"cqs-worker-{self._count}", daemon=True).start()
             self._count += 1
@@ -72,7 +73,7 @@ class Threads:
         return returned
 
     def close(self) -> None:
-        """Each thread ends when its call has returned."""
+        """Makes each thread end when its call has returned."""
         for _ in range(self._count):
             self._calls.put(None)
 

@@ -34,7 +34,8 @@ BYTES_MAX, WRITE_BYTES, AGE_S_MAX = 128 << 20, 1_000, 86_400
 
 @dataclass(slots=True, eq=False)
 class Write:
-    """`run` blocks, and may be repeated. `size` is the length of the texts that it holds."""
+    """Holds one write of a job's status until the database has taken it. `run` blocks, and may be repeated. `size` is
+    the length of the texts that it holds."""
 
     job: str
     status: str
@@ -45,17 +46,18 @@ class Write:
 
 
 class Backlog:
-    """Thread-safe. `submit` calls a function in another thread. Has a thread of its own while writes are owed."""
+    """Writes the statuses of jobs in the background, and retries the writes that fail. It is thread-safe. `submit`
+    calls a function in another thread. Has a thread of its own while writes are owed."""
 
     def __init__(self, submit: Callable[[Callable[[], object]], Future[object]]) -> None:
         self._submit = submit
         self._reset()
         os.register_at_fork(after_in_child=self._reset)
-        atexit.register(self._log_owed)
+        atexit.register(self._log_pending)
 
     def _reset(self) -> None:
         self._lock = threading.Lock()
-        self._owed: dict[str, deque[Write]] = {}  # by job; each is either being tried or in `_failed`
+        self._pending: dict[str, deque[Write]] = {}  # by job; each is either being tried or in `_failed`
         self._failed: deque[str] = deque()
         self._waits: dict[str, list[tuple[Future[None], float]]] = {}  # by job that is being tried: who, until when
         self._bytes = 0
@@ -64,20 +66,20 @@ class Backlog:
         self._error = ""
 
     def __len__(self) -> int:
-        """The number of jobs."""
-        return len(self._owed)
+        """Returns the number of jobs."""
+        return len(self._pending)
 
     def add(self, write: Write, patience: int = 1) -> Future[None]:
-        """Never blocks. The future is done when the write is stored or has failed once, and at the latest after
-        `patience` times WAIT_S. It has no error."""
+        """Queues a write behind the job's earlier ones, without blocking. The future is done when the write is stored
+        or has failed once, and at the latest after `patience` times WAIT_S. It has no error."""
         waited: Future[None] = Future()
         now_s = write.since_s = time.monotonic()
         with self._lock:
-            is_full, is_first = self._bytes >= BYTES_MAX, write.job not in self._owed
+            is_full, is_first = self._bytes >= BYTES_MAX, write.job not in self._pending
             is_awaited = False
             if not is_full:
                 self._bytes += write.size + WRITE_BYTES
-                self._owed.setdefault(write.job, deque()).append(write)
+                self._pending.setdefault(write.job, deque()).append(write)
                 if is_first:
                     self._begin(write.job)
                 if is_awaited := write.job in self._waits and now_s - self._progress_s < WAIT_S:
@@ -99,10 +101,10 @@ class Backlog:
         """Waits until nothing is owed, and logs what still is after `wait_s`."""
         deadline_s = time.monotonic() + wait_s
         try:
-            while self._owed and time.monotonic() < deadline_s:  # noqa: ASYNC110
+            while self._pending and time.monotonic() < deadline_s:  # noqa: ASYNC110
                 await asyncio.sleep(TICK_S)
         finally:
-            self._log_owed()
+            self._log_pending()
 
     def _begin(self, job: str) -> None:
         if not self._waits:
@@ -111,7 +113,7 @@ class Backlog:
 
     def _try(self, job: str) -> None:
         try:
-            tried = self._submit(self._owed[job][0].run)
+            tried = self._submit(self._pending[job][0].run)
         except RuntimeError as error:  # no thread could be started
             tried = Future()
             tried.set_exception(error)
@@ -120,7 +122,7 @@ class Backlog:
     def _note_try(self, job: str, tried: Future[object]) -> None:
         error, now_s = tried.exception(), time.monotonic()
         with self._lock:
-            writes = self._owed[job]
+            writes = self._pending[job]
             write = writes[0]
             if is_over := error is None or now_s - write.since_s > AGE_S_MAX:
                 self._bytes -= writes.popleft().size + WRITE_BYTES
@@ -131,7 +133,7 @@ class Backlog:
             goes_on = error is None and bool(writes)
             waits = [] if goes_on else self._waits.pop(job)
             if not writes:
-                del self._owed[job]
+                del self._pending[job]
             elif error is not None:
                 self._failed.append(job)
         if is_over and error is not None:
@@ -147,7 +149,7 @@ class Backlog:
             time.sleep(TICK_S)
             now_s, due = time.monotonic(), []
             with self._lock:
-                if not self._owed:
+                if not self._pending:
                     self._is_watched, self._error = False, ""
                     return
                 late = [one for waits in self._waits.values() for one, until_s in waits if until_s <= now_s]
@@ -166,9 +168,9 @@ class Backlog:
                 log_at_s = now_s + LOG_S
                 log_failure("statuses_delayed", jobs=len(self), reason=self._error or "the database does not answer")
 
-    def _log_owed(self) -> None:
+    def _log_pending(self) -> None:
         with self._lock:
-            owed = [writes[-1] for writes in self._owed.values() if not writes[-1].is_logged]
+            owed = [writes[-1] for writes in self._pending.values() if not writes[-1].is_logged]
         for number, write in enumerate(owed):
             write.is_logged = True
             if number < LOGGED_MAX:

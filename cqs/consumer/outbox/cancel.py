@@ -30,8 +30,9 @@ class _Found(NamedTuple):
 
 
 def cancel(databases: Iterable[Database], job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
-    """As `App.cancel`. `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and a
-    database has not answered, raises its error or TimeoutError."""
+    """Deletes the job's row from the outbox, cancels any copy in its pool, and returns an outcome of `App.cancel`.
+    `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and a database has not
+    answered, raises its error or TimeoutError."""
     asked = {ask_in_thread(database, partial(_delete_row, job_id)): database for database in databases}
     try:
         found = find_first(asked, ANSWER_S_MAX)

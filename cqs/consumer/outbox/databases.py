@@ -19,7 +19,8 @@ LOCATE_S_MAX = 10
 
 
 class Databases:
-    """Iterates over the databases in the order in which the app has named them."""
+    """Keeps a relay and a sender for each database of an outbox, and finds the one that a connection writes to.
+    Iterates over the databases in the order in which the app has named them."""
 
     def __init__(self, databases: Sequence[Database], keep_completed: timedelta) -> None:
         if not databases or len({(one.source, one.schema) for one in databases}) < len(databases):
@@ -54,18 +55,19 @@ class Databases:
         return job_id, database
 
     def wake(self, database: Database) -> None:
-        """As `Sender.wake`."""
+        """Tells the database's sender that jobs have committed."""
         self._senders[database].wake()
 
     def finish(self, timeout_s: float) -> None:
-        """As `Sender.finish`."""
+        """Waits up to `timeout_s` for each sender to send what has committed."""
         for sender in self._senders.values():
             sender.finish(timeout_s)
 
     def _find(
         self, location: str, tables: Tables, source: object, wait: Callable[[Callable[[], Any]], Any] | None
     ) -> Database:
-        """Needs no second connection unless the source is another, or the session has chosen its own schema."""
+        """Returns the database whose relay reads the outbox at `location`. Needs no second connection unless the source
+        is another, or the session has chosen its own schema."""
         name, schema, is_default = tables.describe()
         candidates = [one for one in self if source in (None, one.source) and one.schema in (None, schema)]
         for one in candidates:
@@ -97,7 +99,8 @@ class Databases:
 
 
 def list_schemas(schemas: Sequence[str | None]) -> list[str | None]:
-    """Raises ConfigError unless these are names of schemas, or None for the one that a new connection uses."""
+    """Returns the schemas as a list. Raises ConfigError unless these are names of schemas, or None for the one that a
+    new connection uses."""
     if isinstance(schemas, str) or not all(one is None or (isinstance(one, str) and one) for one in schemas):
         raise ConfigError(f"schemas is {schemas!r}; expected a list of names, with None for the default schema")
     return list(schemas)

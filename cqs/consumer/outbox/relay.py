@@ -45,11 +45,12 @@ _log = logging.getLogger("cqs.consumer")
 
 
 class Database(Protocol):
-    """One of the application's databases or schemas, through a connection that the application has not used. Each
-    statement commits, at READ COMMITTED: at SERIALIZABLE, a relay's reads would abort transactions that enqueue."""
+    """Reaches one of the application's databases or schemas, through a connection that the application has not used.
+    Each statement commits, at READ COMMITTED: at SERIALIZABLE, a relay's reads would abort transactions that
+    enqueue."""
 
     name: str
-    """For people."""
+    """What errors and the log call this database."""
     source: object
     """Identifies what the application connects through: an alias or an engine."""
     schema: str | None
@@ -57,13 +58,14 @@ class Database(Protocol):
     """How to create the tables."""
 
     def open(self) -> Tables:
-        """May be called again without `close`."""
+        """Returns the outbox's tables for the calling thread. It may be called again without `close`."""
 
     def close(self) -> None: ...
 
 
 def ask_in_thread(database: Database, question: Callable[[Tables], _T]) -> futures.Future[_T]:
-    """For a caller that can't wait as long as a database can hang, or whose own connection must not be used."""
+    """Calls `question` with the database's tables in a new thread. This is for a caller that can't wait as long as a
+    database can hang, or whose own connection must not be used."""
     answer: futures.Future[_T] = futures.Future()
 
     def ask() -> None:
@@ -81,8 +83,8 @@ def ask_in_thread(database: Database, question: Callable[[Tables], _T]) -> futur
 
 
 def find_first(answers: Mapping[futures.Future[_T | None], Database], timeout_s: float) -> _T | None:
-    """The first answer that is not None, so that no database is waited for once another has found what is sought. If
-    there is none and a database has not answered, raises its error or TimeoutError."""
+    """Returns the first answer that is not None, so that no database is waited for once another has found what is
+    sought. If there is none and a database has not answered, raises its error or TimeoutError."""
     failure: BaseException | None = None
     try:
         for answer in futures.as_completed(answers, timeout_s):
@@ -100,7 +102,8 @@ def find_first(answers: Mapping[futures.Future[_T | None], Database], timeout_s:
 
 
 class Relay:
-    """A `Service`, which also prunes the records of completed jobs. `relays` are all those of its outbox."""
+    """Sends the committed jobs of one database to their pools, and prunes old records of completed jobs. Implements
+    `Service`. `relays` are all those of its outbox."""
 
     def __init__(self, database: Database, keep_completed: timedelta, relays: Sequence[Relay]) -> None:
         if not isinstance(keep_completed, timedelta) or keep_completed <= timedelta(0):
@@ -129,7 +132,8 @@ class Relay:
         app.add_service(self)
 
     def start(self, registry: CollectorRegistry) -> None:
-        """Of several databases, one that hangs or can't be reached does not keep the worker from starting."""
+        """Checks that the outbox's tables can be read. Of several databases, one that hangs or can't be reached does
+        not keep the worker from starting."""
         if self is self._relays[0]:
             age = Gauge(
                 "cqs_worker_outbox_age_seconds", "How long the oldest job has waited unsent.", registry=registry
@@ -234,7 +238,8 @@ class Relay:
         _back_off(tables, pool, failed)
 
     def _send(self, pool: str, jobs: Sequence[PreparedJob]) -> Sequence[str | Exception]:
-        """A pool that takes nothing is left alone for a while, so most of the time goes to the others."""
+        """Sends jobs to one pool, and returns the id or the error of each. A pool that takes nothing is left alone for
+        a while, so most of the time goes to the others."""
         assert self._app is not None
         started_s = time.monotonic()
         if stored := self._app.hooks.results:
@@ -257,7 +262,7 @@ def _decode(row: Row) -> PreparedJob:
 
 
 def _is_pool_failure(result: str | Exception) -> bool:
-    """Whether any other job would have failed too."""
+    """Returns whether any other job would have failed too."""
     if isinstance(result, CallFailed):
         return result.is_transient or result.status != 400
     return isinstance(result, Exception)

@@ -71,8 +71,9 @@ _WRITE = f"""{_INSERT} (:id, :task, :zone, :arguments, :status, :attempt, :worke
 
 
 class StoredResults:
-    """`Results`, and the `Service` that deletes old ones. `databases` are those of the outbox, and `table` is in the
-    first. `list_transactions` gives the outbox as the calling thread's open transactions see it."""
+    """Keeps the statuses and results of jobs in a table, and deletes the expired ones. Implements `Results` and
+    `Service`. `databases` are those of the outbox, and `table` is in the first. `list_transactions` gives the outbox as
+    the calling thread's open transactions see it."""
 
     def __init__(
         self,
@@ -147,7 +148,8 @@ class StoredResults:
         self._backlog.add(Write(job_id or f"the one with the key {key}", "cancelled", cancel)).result()
 
     def record_duplicate(self, job: PreparedJob, original_id: str) -> None:
-        """A job that an earlier send has brought to a worker stays as it is."""
+        """Marks a job as cancelled because another has its key. A job that an earlier send has brought to a worker
+        stays as it is."""
         now_ms = read_clock_ms()
         error = _encode_error(f"not sent, because the job {original_id} has the same key", "", "")
 
@@ -203,7 +205,7 @@ class StoredResults:
         return self._backlog.add(Write(job.id, status, write, len(arguments) + len(value or "") + len(error)))
 
     def _insert(self, jobs: Sequence[PreparedJob], now_ms: int) -> None:
-        """A worker may have been first."""
+        """Inserts a "waiting" row for each job, unless it has a row already, as when a worker was first."""
         rows = []
         parameters: dict[str, object] = {}
         for number, job in enumerate(jobs):
@@ -253,7 +255,8 @@ class StoredResults:
             answer.cancel()
 
     def _run(self, statement: str, **parameters: object) -> Sequence[Sequence[Any]]:
-        """Tries twice, since the database may have dropped an idle connection."""
+        """Runs a statement in the database of the results. Tries twice, since the database may have dropped an idle
+        connection."""
         try:
             return self._databases[0].open().execute(statement, parameters)
         except Exception:
@@ -273,7 +276,8 @@ class StoredResults:
 
 
 class _Threads:
-    """Make calls on connections that the application has not used. Both exist only while there are calls."""
+    """Runs calls in a few threads, on connections that the application has not used. Threads and connections exist only
+    while there are calls."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -338,7 +342,7 @@ def _encode_error(reason: str, traceback: str, exception: str) -> str:
 
 
 def _convert(value: Any) -> object:
-    """For Pydantic, and for subclasses of str, such as a rendered template."""
+    """Converts a Pydantic model, or a subclass of str such as a rendered template, to a value of JSON."""
     if isinstance(value, str):
         return str.__str__(value)
     if not hasattr(value, "model_dump"):

@@ -19,7 +19,8 @@ _log = logging.getLogger("cqs.consumer")
 
 
 class Sender:
-    """Has a thread and a connection only while there are commits. What it misses, a worker's relay sends."""
+    """Runs a relay in a background thread after each commit of this process. Has a thread and a connection only while
+    there are commits. What it misses, a worker's relay sends."""
 
     def __init__(self, relay: Relay) -> None:
         self._relay = relay
@@ -33,7 +34,7 @@ class Sender:
         self._is_woken = self._is_finishing = False
 
     def wake(self) -> None:
-        """Neither blocks nor raises."""
+        """Makes the thread look for committed jobs, and starts it if need be. Neither blocks nor raises."""
         with self._changed:
             self._is_woken, self._is_finishing = True, False
             self._changed.notify()

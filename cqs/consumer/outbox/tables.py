@@ -35,6 +35,8 @@ Execute = Callable[[str, Mapping[str, object]], Rows]
 
 
 class Row(NamedTuple):
+    """Holds a row that a relay has claimed: the job's id, its JSON, and how often it has been claimed."""
+
     id: str
     job: str | bytes
     attempts: int
@@ -49,17 +51,18 @@ def get_pool(partition: str) -> str:
 
 
 def build_search_path(schema: str) -> tuple[str, Mapping[str, object]]:
-    """A statement, with its parameters, after which the transaction sees the tables of this schema alone."""
+    """Returns a statement, with its parameters, after which the transaction sees the tables of this schema alone."""
     return "SELECT set_config('search_path', quote_ident(:schema), true)", {"schema": schema}
 
 
 class Unreachable(ConfigError):
-    """The database answers no statement."""
+    """Raised when the database answers no statement."""
 
 
 @dataclass
 class Tables:
-    """The tables as one connection sees them. Methods raise the errors of its library."""
+    """Reads and writes the outbox and the records of completed jobs through one connection. Methods raise the errors of
+    that connection's library."""
 
     execute: Execute
     dialect: str
@@ -83,7 +86,7 @@ class Tables:
                 raise (Unreachable if statement == "SELECT 1" else ConfigError)(f"{problem} ({reason})") from error
 
     def add(self, job: PreparedJob) -> tuple[str, str]:
-        """Returns the job's new id, and what `locate` would."""
+        """Inserts a job into the outbox. Returns its new id, and the location that `locate` would return."""
         job = msgspec.structs.replace(job, id=_make_id())
         found = self._run(
             f"INSERT INTO {self.outbox} (id, pool, job, since_ms, next_ms, attempts, error) "
@@ -97,12 +100,13 @@ class Tables:
         return job.id, found[0][0]
 
     def locate(self) -> str:
-        """Equal for two connections that see the same outbox. It changes when PostgreSQL restarts."""
+        """Returns a text that is equal for two connections that see the same outbox. It changes when PostgreSQL
+        restarts."""
         location: str = self._run(f"SELECT {_LOCATION[self.dialect]}", table=self.outbox)[0][0]
         return location
 
     def describe(self) -> tuple[str, str | None, bool]:
-        """Where the outbox is, in words; its schema; and whether a new connection would see the same one."""
+        """Returns where the outbox is, in words; its schema; and whether a new connection would see the same one."""
         if self.dialect == "sqlite":
             return self.locate(), None, True
         ((database, schema, is_default),) = self._run(
@@ -161,12 +165,12 @@ class Tables:
         self._run_on(ids, f"DELETE FROM {self.outbox}")
 
     def has(self, job_id: str) -> bool:
-        """Takes no write lock."""
+        """Returns whether the job is in the outbox. Takes no write lock."""
         return bool(self._run_on([job_id], f"SELECT 1 FROM {self.outbox}"))
 
     def delete_unless_held(self, job_id: str, now_ms: int, until_ms: int) -> Sequence[Any] | None:
-        """Leaves a row that a claim or a failure hides until a time in this range. Returns the partition and the
-        attempts of a row that it has deleted."""
+        """Deletes a job's row, unless a claim or a failure hides it until a time in this range. Returns the partition
+        and the attempts of a row that it has deleted."""
         is_free = "since_ms = next_ms OR next_ms <= :now OR next_ms > :until"
         statement = f"DELETE FROM {self.outbox} WHERE id = :id AND ({is_free}) RETURNING pool, attempts"
         return next(iter(self._run(statement, id=job_id, now=now_ms, until=until_ms)), None)
@@ -175,7 +179,8 @@ class Tables:
         self._run_on(ids, f"UPDATE {self.outbox} SET next_ms = :next, error = :error", next=next_ms, error=error)
 
     def postpone(self, ids: Sequence[str], pool: str, until_ms: int) -> None:
-        """Until then the rows are not late. They share a partition, so that no relay visits each of their tenants."""
+        """Hides rows from the relays until `until_ms`. Until then the rows are not late. They share a partition, so
+        that no relay visits each of their tenants."""
         change = "pool = :pool, next_ms = :until, since_ms = :until, error = ''"
         self._run_on(ids, f"UPDATE {self.outbox} SET {change}", pool=pool, until=until_ms)
 
@@ -184,8 +189,8 @@ class Tables:
         return oldest_ms
 
     def complete(self) -> bool:
-        """Whether this is the current job's first record. The primary key makes a concurrent repeat wait for the
-        outcome. Raises as `record_completion`."""
+        """Records the current job as completed, and returns whether this is its first record. The primary key makes a
+        concurrent repeat wait for the outcome. Raises as `record_completion`."""
         statement = f"INSERT INTO {self.completed} (id, at_ms) VALUES (:id, :now) ON CONFLICT DO NOTHING RETURNING id"
         return record_completion(lambda job_id: bool(self._run(statement, id=job_id, now=read_clock_ms())))
 
@@ -202,8 +207,9 @@ class Tables:
         return len(kept) < len(ids) == PRUNE_ROWS
 
     def _select_raw(self, column: str) -> str:
-        """An expression that gives a text column as bytes where it may be invalid UTF-8. SQLite stores such text, and
-        its driver then fails the whole statement. A database in UTF-16 would give other bytes, so it gives text."""
+        """Returns an expression that gives a text column as bytes where it may be invalid UTF-8. SQLite stores such
+        text, and its driver then fails the whole statement. A database in UTF-16 would give other bytes, so it gives
+        text."""
         as_bytes = f"CASE CAST('a' AS BLOB) WHEN x'61' THEN CAST({column} AS BLOB) ELSE {column} END"
         return as_bytes if self.dialect == "sqlite" else column
 
@@ -216,6 +222,7 @@ class Tables:
 
 
 def _make_id() -> str:
-    """A UUID of version 7. They sort by time, which keeps a batch in order, and inserts at the end of the indexes."""
+    """Returns a UUID of version 7. They sort by time, which keeps a batch in order, and inserts at the end of the
+    indexes."""
     ms, ns = divmod(time.time_ns(), 1_000_000)
     return str(uuid.UUID(int=ms << 80 | 7 << 76 | ns * 4_096 // 1_000_000 << 64 | 2 << 62 | secrets.randbits(62)))

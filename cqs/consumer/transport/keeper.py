@@ -60,7 +60,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Keeper:
-    """The worker's side. The process starts at once, so that it loads while the application does."""
+    """Starts the keeper process from a worker, and lists the worker's leases for it in shared memory. The process
+    starts at once, so that it loads while the application does."""
 
     def __init__(self, concurrency: int) -> None:
         """Raises OSError."""
@@ -75,7 +76,8 @@ class Keeper:
         self._spawn()
 
     def start(self, locations: Sequence[Location], lease_s: int) -> None:
-        """Processes that start from now on end with this one. Raises CannotStart."""
+        """Sends the keeper its settings, and restarts it whenever it dies. Processes that start from now on end with
+        this one. Raises CannotStart."""
         self._pools = {location: number for number, location in enumerate(locations)}
         os.environ[MARK_VARIABLE] = secrets.token_hex(16)
         self._settings = pickle.dumps((self._pid, list(locations), lease_s, HUNG_S, dict(os.environ)))
@@ -93,6 +95,7 @@ class Keeper:
                 self._process.wait(STOP_S_MAX)
 
     def add(self, location: Location, handles: Sequence[str]) -> None:
+        """Enters newly received leases into the table, as far as it has free slots."""
         pool, now_s = self._pools[location], time.monotonic()
         with self._lock:
             for handle in handles[: len(self._free)]:
@@ -103,10 +106,11 @@ class Keeper:
         self._write_time(handle, 0, sent_s)
 
     def set_deadline(self, handle: str, deadline_s: float) -> None:
-        """When its job times out; 0 once that has ended."""
+        """Records when the lease's job times out. Pass 0 once the job has ended."""
         self._write_time(handle, _TIME.size, deadline_s)
 
     def remove(self, handles: Sequence[str]) -> None:
+        """Takes leases out of the table, so that the keeper no longer extends them."""
         with self._lock:
             for handle in handles:
                 if (slot := self._slots.pop(handle, None)) is not None:
@@ -159,7 +163,8 @@ class Keeper:
             log_failure("keeper_failed", reason=f"the process that keeps leases ended with code {code}; starting anew")
 
     def _report_fork(self) -> None:
-        """A fork has no mark in the environment that others can read, and must not hold the pipe open."""
+        """Tells the keeper the id of this newly forked process. A fork has no mark in the environment that others can
+        read, and must not hold the pipe open."""
         with suppress(OSError, ValueError), self._pipe:
             self._pipe.write(_PID.pack(os.getpid()))
 
@@ -175,7 +180,8 @@ def _create_file(size: int) -> int:
 
 
 class _Process:
-    """The keeper's side."""
+    """Runs in the keeper process, where it extends the leases that the worker does not, and ends a worker that
+    hangs."""
 
     def __init__(self, file: int, worker: int, lease_s: int) -> None:
         self._file, self._table = file, mmap.mmap(file, 0)
@@ -228,7 +234,8 @@ class _Process:
                     fcntl.lockf(self._file, fcntl.LOCK_UN, 1, pool)
 
     async def _end_if_hung(self, hung_s: float) -> None:
-        """SIGABRT makes it print the stacks of its threads. Two looks, since it may just have been continued."""
+        """Ends a hung worker with SIGABRT, which makes it print the stacks of its threads. It must be found hung twice,
+        since it may just have been continued."""
         looks = 0
         while looks < 2:
             await asyncio.sleep(hung_s / 2)
@@ -249,7 +256,8 @@ class _Process:
         return [handle for at_s, _, of_pool, handle in slots if of_pool == pool and at_s + self._lease_s / 2 < now_s]
 
     async def _extend(self, client: AsyncClient, url: str, handles: Sequence[bytes]) -> None:
-        """The worker learns of a lost lease from its own next extension."""
+        """Extends these leases, and ignores refused entries. The worker learns of a lost lease from its own next
+        extension."""
         change = {"Change": "extend", "Milliseconds": self._lease_s * 1_000}
         entries = ({"Id": str(n), "ReceiptHandle": one.decode(), **change} for n, one in enumerate(handles))
         while batch := list(itertools.islice(entries, _ENTRIES_MAX)):

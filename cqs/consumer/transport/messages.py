@@ -20,6 +20,7 @@ _AT_MS_MAX = 253_402_300_800_000
 
 
 def build_entry(job: PreparedJob, number: int = 0) -> Entry:
+    """Returns the job as an entry of SendMessageBatch, with its zone as the message group."""
     body = msgspec.json.encode(Body(job.task, job.args, job.id, job.headers, job.expires_ms, job.tick_ms)).decode()
     is_freed_early = job.key is not None and job.key_until == "started"
     strings = {**job.trace, "cqs.key": job.key, "cqs.key-until": "received" if is_freed_early else None}
@@ -40,6 +41,7 @@ def build_entry(job: PreparedJob, number: int = 0) -> Entry:
 
 
 def split_batches(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
+    """Yields the entries in batches that stay within SQS's limits of count and size."""
     batch: list[Entry] = []
     total = 0
     for entry in entries:

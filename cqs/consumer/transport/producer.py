@@ -27,14 +27,15 @@ from cqs.errors import CqsError
 
 TIMEOUT_S = 15
 CALLS_MAX = 256
-"""Under way at once, from one event loop to one pool."""
+"""The most calls under way at once, from one event loop to one pool."""
 _T = TypeVar("_T")
 Action = Callable[[Actions, str], Awaitable[_T]]
 """Gets a client and the pool's URL."""
 
 
 class Producer:
-    """Calls raise NotAPool or CallFailed; those with `may_repeat` only after they have been tried until the timeout."""
+    """Sends an app's jobs, and keeps a client for each pool. Calls raise NotAPool or CallFailed; those with
+    `may_repeat` only after they have been tried until the timeout."""
 
     def __init__(self, endpoint: str | None, timeout_s: float) -> None:
         self.endpoint = endpoint
@@ -42,18 +43,21 @@ class Producer:
         self._pools: dict[tuple[asyncio.AbstractEventLoop | int, str | None, str], _Pool] = {}
 
     async def call(self, name: str, action: Action[_T], *, may_repeat: bool = False) -> _T:
+        """Runs an action on the named pool within the timeout. A missing pool is created first."""
         return await (await self._connect(name)).call(action, self._timeout_s, may_repeat)
 
     def call_sync(self, name: str, action: Action[_T], *, may_repeat: bool = False) -> _T:
         return finish(finish(self._connect_blocking(name)).call(action, self._timeout_s, may_repeat))
 
     def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]:
+        """Sends one job, and returns its id. Only a job with a key is sent again after a call in doubt."""
         return self.call(job.pool, partial(send_job, job, must_be_new), may_repeat=job.key is not None)
 
     def send_sync(self, job: PreparedJob, must_be_new: bool) -> str:
         return self.call_sync(job.pool, partial(send_job, job, must_be_new), may_repeat=job.key is not None)
 
     async def send_all(self, jobs: Sequence[PreparedJob], timeout_s: float | None) -> list[str | CqsError]:
+        """Sends jobs in batches, and returns the id or the error of each."""
         return await _send_all(self._connect, jobs, timeout_s or self._timeout_s)
 
     def send_all_sync(self, jobs: Sequence[PreparedJob], timeout_s: float | None) -> list[str | CqsError]:
@@ -79,6 +83,8 @@ class Producer:
 
 
 class _Pool:
+    """Holds a pool's client, and its URL once that has been looked up."""
+
     def __init__(self, location: Location, client: Actions) -> None:
         self._location = location
         self._client = client
@@ -88,7 +94,7 @@ class _Pool:
         return call_until(self._client, time.monotonic() + timeout_s, partial(self._try, action), may_repeat)
 
     async def _try(self, action: Action[_T]) -> _T:
-        """A pool that has gone since the last call is created again."""
+        """Runs the action with the pool's URL. A pool that has gone since the last call is created again."""
         try:
             return await action(self._client, self._url or await self._open())
         except CallFailed as error:
@@ -112,7 +118,8 @@ class _AsyncPool(_Pool):
         self._answered_s = 0.0
 
     async def call(self, action: Action[_T], timeout_s: float, may_repeat: bool) -> _T:
-        """Waiting behind the application's other calls counts only while the server answers none of them."""
+        """Runs the action once fewer than CALLS_MAX are under way. That wait counts towards the timeout only while the
+        server answers none of the other calls."""
         started_s = time.monotonic()
         async with self._turns:
             silent_s = time.monotonic() - max(started_s, self._answered_s)
@@ -121,7 +128,7 @@ class _AsyncPool(_Pool):
             return result
 
     async def _open(self) -> str:
-        """Concurrent callers share one look-up, and its failure."""
+        """Looks up the pool's URL. Concurrent callers share one look-up, and its failure."""
         if self._opening is None or self._opening.done():
             self._opening = asyncio.create_task(super()._open())
             self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())  # all may have left
@@ -129,7 +136,8 @@ class _AsyncPool(_Pool):
 
 
 async def _close_at_shutdown(client: AsyncClient, forget: Callable[[], object]) -> AsyncGenerator[None]:
-    """Closing unfinished async generators is the only hook that a loop offers at its end."""
+    """Closes the client when its event loop shuts down. Closing unfinished async generators is the only hook that a
+    loop offers at its end."""
     try:
         yield
     finally:
@@ -138,6 +146,7 @@ async def _close_at_shutdown(client: AsyncClient, forget: Callable[[], object]) 
 
 
 async def send_job(job: PreparedJob, must_be_new: bool, client: Actions, url: str) -> str:
+    """Sends a job's message, and returns the job's id. With `must_be_new`, raises DuplicateJob if its key is taken."""
     entry = messages.build_entry(job)
     sent = await client.send_message(
         url,
@@ -154,7 +163,8 @@ async def send_job(job: PreparedJob, must_be_new: bool, client: Actions, url: st
 async def _send_all(
     connect: Callable[[str], Awaitable[_Pool]], jobs: Sequence[PreparedJob], timeout_s: float
 ) -> list[str | CqsError]:
-    """After a call to a pool has failed, the pool's remaining jobs fail alike, unless the batch itself was wrong."""
+    """Sends jobs in batches, one pool after another. After a call to a pool has failed, the pool's remaining jobs fail
+    alike, unless the batch itself was wrong."""
     results: dict[int, str | CqsError] = {}
     for name in dict.fromkeys(job.pool for job in jobs):
         entries = (messages.build_entry(job, number) for number, job in enumerate(jobs) if job.pool == name)

@@ -29,7 +29,7 @@ from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 REASON_LENGTH_MAX = 1_000
 TRACEBACK_BYTES_MAX = 8_000
 CHANGES_MAX = 100
-"""In one call."""
+"""The most changes in one call."""
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
@@ -37,7 +37,7 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Change(NamedTuple):
-    """An entry of ChangeLeases."""
+    """Describes how to extend, complete, requeue or dead-letter a lease, as an entry of ChangeLeases does."""
 
     kind: str
     seconds: float | None = None
@@ -65,6 +65,8 @@ class Change(NamedTuple):
 
 
 class Source:
+    """Receives messages from one pool, and sends the changes of their leases in batches."""
+
     on_lost: Callable[[str], None]
     """Called with a handle whose extension the server refused."""
     on_changed: Callable[[], None]
@@ -101,7 +103,7 @@ class Source:
         return self._pause_s > 0
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
-        """Raises NotAPool or CallFailed."""
+        """Leases up to `count` messages, and tells the keeper of them. Raises NotAPool or CallFailed."""
         self._url = self._url or await self._open()
         try:
             answer = await self.client.call(
@@ -125,6 +127,7 @@ class Source:
         return messages
 
     def change(self, handle: str, change: Change) -> None:
+        """Queues a change of a lease for `send_changes`, in place of any that is not yet sent."""
         self._changes[handle] = change
         self._has_changes.set()
 
@@ -159,7 +162,7 @@ class Source:
     def end_after(
         self, skip: Callable[[AsyncClient, str], Awaitable[None]], handle: str, task: str, outcome: str, change: Change
     ) -> None:
-        """As `end`, once `skip` has removed ticks from this pool, or has failed to."""
+        """Ends a lease as `end` does, once `skip` has removed ticks from this pool, or has failed to."""
 
         async def run() -> None:
             try:
@@ -174,7 +177,8 @@ class Source:
         self._forwarding.add(asyncio.create_task(run()))
 
     async def send_changes(self) -> None:
-        """Runs until cancelled. A call that hangs is given up while there is still time to extend by another."""
+        """Sends the queued changes, one batch at a time, until cancelled. A call that hangs is given up while there is
+        still time to extend by another."""
         while await self._has_changes.wait():
             batch = list(itertools.islice(self._changes.items(), CHANGES_MAX))
             for handle, _ in batch:
@@ -216,7 +220,7 @@ class Source:
         return await open_pool(self.client, self.location, needs_leases=True)
 
     async def _send(self, batch: list[tuple[str, Change]]) -> dict[str, Any]:
-        """Answers as SQS's batch actions do; an entry's id is its index."""
+        """Sends one batch of changes. Answers as SQS's batch actions do; an entry's id is its index."""
         entries = [change.as_entry(number, handle) for number, (handle, change) in enumerate(batch)]
         return await self.client.call("ChangeLeases", QueueUrl=self._url, Entries=entries)
 
@@ -264,6 +268,8 @@ class Source:
 
 
 class Extensible(Protocol):
+    """Describes a lease as `extend_due` needs it: its handle, its source, and when to extend it."""
+
     handle: str
     extend_at_s: float
 

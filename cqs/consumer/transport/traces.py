@@ -14,7 +14,7 @@ _NO_SPAN = nullcontext()
 
 
 def describe_current_span() -> dict[str, str]:
-    """The attributes for a message that is sent now."""
+    """Returns the attributes for a message that is sent now."""
     attributes: dict[str, str] = {}
     if "opentelemetry.trace" in sys.modules:
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
@@ -24,7 +24,7 @@ def describe_current_span() -> dict[str, str]:
 
 
 def start_span(task: str, job: Job, attributes: Mapping[str, str]) -> AbstractContextManager[object]:
-    """The span of one run of a handler: a child of the span that `attributes` describe."""
+    """Returns the span of one run of a handler: a child of the span that `attributes` describe."""
     if "opentelemetry.trace" not in sys.modules:
         return _NO_SPAN
     from opentelemetry import trace

@@ -26,8 +26,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 def run_to_end(main: Coroutine[object, object, None]) -> None:
-    """Unlike `asyncio.run`, this goes on when another task raises SystemExit or KeyboardInterrupt, and does not wait
-    for tasks that ignore their cancellation."""
+    """Runs a coroutine on a new event loop. Unlike `asyncio.run`, this goes on when another task raises SystemExit or
+    KeyboardInterrupt, and does not wait for tasks that ignore their cancellation."""
     loop = new_event_loop()
     task = loop.create_task(main)
     task.add_done_callback(lambda _: loop.stop())
@@ -65,8 +65,9 @@ def handle_signals(numbers: Sequence[signal.Signals], handler: Callable[[int, ob
 
 
 def limit_exit(code: int) -> None:
-    """Call it just before the process exits, which Python delays until all threads and `multiprocessing` children have
-    ended. Error trackers and tracers still get to flush in their `atexit` functions."""
+    """Makes sure that the process exits within EXIT_S_MAX. Call it just before the process exits, which Python delays
+    until all threads and `multiprocessing` children have ended. Error trackers and tracers still get to flush in their
+    `atexit` functions."""
     exiting = threading.Lock()  # held by the thread that runs those functions
     atexit.register(exiting.acquire, blocking=False)
 

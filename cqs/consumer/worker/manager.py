@@ -73,6 +73,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 @dataclass(slots=True, eq=False)
 class Lease(Attempt):
+    """Holds a received job while it is reserved for this worker: its attempt, receipt handle and times."""
+
     source: Source
     handle: str
     extend_at_s: float
@@ -83,6 +85,9 @@ class Lease(Attempt):
 
 
 class Manager:
+    """Hands received jobs to the workers within the limits of concurrency, and extends each lease until its job
+    ends."""
+
     on_waiting: Callable[[], object]
     """Called when there are new jobs to take."""
     on_lost: Callable[[Lease], object]
@@ -142,8 +147,9 @@ class Manager:
             return any(lease.failed for lease in self._waiting)
 
     def accept(self, source: Source, messages: Sequence[dict[str, Any]], asked_s: float) -> None:
-        """An answer that may have lain unread while this process was blocked or stopped is given back: its leases may
-        have run out, and another worker may be running its jobs."""
+        """Takes the messages of a receive that began at `asked_s`, and queues their jobs for the workers. An answer
+        that may have lain unread while this process was blocked or stopped is given back: its leases may have run out,
+        and another worker may be running its jobs."""
         now_s = self._read_clock()
         self._is_skipping = False
         for message in messages:
@@ -198,7 +204,8 @@ class Manager:
         self.on_waiting()
 
     async def keep_leases(self, sources: Sequence[Source], is_giving_back: bool) -> None:
-        """Runs until cancelled."""
+        """Extends leases until cancelled. With `is_giving_back`, it also gives back the jobs that have waited for
+        WAIT_S."""
         self._loop, self._sources, self._is_giving_back = asyncio.get_running_loop(), sources, is_giving_back
         while True:
             await asyncio.sleep(TICK_S)
@@ -210,6 +217,7 @@ class Manager:
             extend_due(self._leases.values(), self._lease_s, now_s)
 
     def lose(self, handle: str) -> None:
+        """Forgets a lease that the server would not extend, and has its job interrupted if that runs."""
         with self._lock:
             if (lease := self._leases.pop(handle, None)) is None:
                 return
@@ -228,7 +236,7 @@ class Manager:
             self.on_lost(lease)
 
     def stop(self) -> None:
-        """From now on there is no room, and no job starts. May be called from any thread, or a signal handler."""
+        """Keeps further jobs from being fetched or started. May be called from any thread, or a signal handler."""
         self._is_stopped = True
 
     def set_concurrency(self, concurrency: int) -> None:
@@ -238,11 +246,14 @@ class Manager:
             self.on_waiting()
 
     def give_back_waiting(self) -> None:
+        """Returns the jobs that have not started to their pools."""
         self._give_back(math.inf)
         while self._suspects:
             self._settle(self._suspects.pop(), GIVEN_BACK)
 
     def give_back_all(self) -> None:
+        """Reports the outcomes of the jobs that have ended, and returns all others to their pools, even running
+        ones."""
         self._settle_ended(is_last=True)
         with self._lock:
             self._waiting.clear()
@@ -266,7 +277,7 @@ class Manager:
                 self._loop.call_soon_threadsafe(forget)
 
     def take(self) -> Lease | None:
-        """The longest waiting job that the limits allow. It occupies a worker until `free`."""
+        """Hands out the longest waiting job that the limits allow. It occupies a worker until `free`."""
         with self._lock:
             if self._running < self._concurrency:
                 for lease in self._waiting:
@@ -278,7 +289,8 @@ class Manager:
         return None
 
     def end(self, lease: Lease, outcome: Outcome) -> None:
-        """Does nothing if the lease was lost or has ended."""
+        """Ends a job's lease with this outcome, after its failure hooks if any are to run. Does nothing if the lease
+        was lost or has ended."""
         if lease.source.keeper and (lease.failed or lease.handler.timeout):
             lease.source.keeper.set_deadline(lease.handle, 0)
         self._record(lease, outcome)
@@ -299,6 +311,7 @@ class Manager:
         self._wake()
 
     def free(self, lease: Lease, took_s: float, was_abandoned: bool) -> None:
+        """Frees a job's worker and its place in its task's limit, once the handler has returned."""
         with self._lock:
             if not was_abandoned:
                 self._running -= 1
@@ -310,7 +323,7 @@ class Manager:
         self._wake()
 
     def _read_clock(self) -> float:
-        """Also notes the end of a pause in which this thread could not run."""
+        """Returns the monotonic time. Also notes the end of a pause in which this thread could not run."""
         now_s = time.monotonic()
         if now_s - self._clock_s > max(self._lease_s / 4, LAPSE_MS_MIN / 1_000):
             self._resumed_s = now_s
@@ -318,7 +331,8 @@ class Manager:
         return now_s
 
     def _wake(self) -> None:
-        """One wake-up serves all jobs that end before the manager's thread gets to run."""
+        """Has the manager's thread report the jobs that have ended. One wake-up serves all jobs that end before the
+        manager's thread gets to run."""
         if not self._is_woken and self._loop is not None:
             self._is_woken = True
             with contextlib.suppress(RuntimeError):  # the loop has ended
@@ -375,7 +389,8 @@ class Manager:
                 self._settle(lease, postpone("given_back", delay_s))
 
     def _admit(self, source: Source, message: dict[str, Any], now_s: float) -> Lease | None:
-        """None for a message that needs no worker; its lease is ended here."""
+        """Decodes a message into the lease of a job. Returns None for one that needs no worker, and ends its lease
+        here."""
         handle, attributes = message["ReceiptHandle"], message["Attributes"]
         zone, attempt = attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
         trace = {name: value.get("StringValue", "") for name, value in message.get("MessageAttributes", {}).items()}

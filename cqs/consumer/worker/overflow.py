@@ -21,7 +21,7 @@ SKIPS_MAX, SKIPS_PER_S = 10_000, 100
 
 
 class Overflow:
-    """Of one task in one worker."""
+    """Decides how many of one task's surplus jobs a worker keeps, and for how long it delays the others."""
 
     def __init__(self, concurrency: int) -> None:
         self.concurrency = concurrency
@@ -40,7 +40,7 @@ class Overflow:
         self._gap_s = gap_s if self._gap_s == math.inf else 0.7 * self._gap_s + 0.3 * gap_s
 
     def try_skip(self, now_s: float) -> bool:
-        """Whether the budget allows giving one more job back at once."""
+        """Spends budget on giving one more job back at once, and returns whether there was any."""
         return not self._skips.take("", round(now_s * 1_000))
 
     def choose_delay_s(self, tenant: str, now_s: float) -> float:

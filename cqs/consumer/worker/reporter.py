@@ -23,7 +23,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Reporter:
-    """A `Service` that reports to one server, about the pools there. A failure is logged once, and affects no job.
+    """Tells one server periodically which jobs of its pools this worker runs, for `cqs workers`. Implements `Service`.
+    A failure is logged once, and affects no job.
 
     On the reports' queue it needs GetQueueUrl, CreateQueue, SendMessage, PeekMessages, ChangeMessages and
     DeleteMessage.

@@ -25,7 +25,7 @@ from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
 
 TURN_S = 0.25
 RECEIVES_MAX = 4
-"""At once, from one pool."""
+"""The most receives under way at once, from one pool."""
 
 
 @dataclass(eq=False)
@@ -38,8 +38,9 @@ class _Pool:
 
 
 class Scanner:
-    """Used only from the manager's thread. With `until_idle` nothing is waited for: there are no long polls, and an
-    empty pool is asked again only after a lease has changed."""
+    """Receives from the pools in turn whenever the manager has room for jobs. It is used only from the manager's
+    thread. With `until_idle` nothing is waited for: there are no long polls, and an empty pool is asked again only
+    after a lease has changed."""
 
     def __init__(self, sources: Sequence[Source], manager: Manager, tasks: asyncio.TaskGroup, until_idle: bool) -> None:
         self._pools = [_Pool(source) for source in sources]

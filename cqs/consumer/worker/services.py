@@ -15,6 +15,8 @@ PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0
 
 
 class ServiceThread:
+    """Calls one service again and again in a thread of its own, and backs off while it fails."""
+
     def __init__(self, service: Service, registry: CollectorRegistry, until_idle: bool) -> None:
         self.ready: Future[None] = Future()
         """The service has started and, with `until_idle`, has no more work waiting. Has the error of its start."""

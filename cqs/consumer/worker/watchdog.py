@@ -20,8 +20,9 @@ UNMOVED_S = 300
 
 
 class Watchdog:
-    """Watches the running loop inside a `with` block. It counts its own ticks, not the time, so that a process that
-    was suspended is not taken for stuck. `on_blocked` is called once, in the watchdog's thread."""
+    """Reports that the running event loop is stuck, for the length of a `with` block. It counts its own ticks, not the
+    time, so that a process that was suspended is not taken for stuck. `on_blocked` is called once, in the watchdog's
+    thread."""
 
     def __init__(self, list_running: Callable[[], Sequence[Lease]], on_blocked: Callable[[], None]) -> None:
         self._list_running = list_running

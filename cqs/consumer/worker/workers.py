@@ -31,7 +31,8 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 class Workers:
-    """Used only from the handlers' event loop. Each job gets a copy of the context in which this was made."""
+    """Runs each job that the manager hands out in an asyncio task, and enforces its timeout. It is used only from the
+    handlers' event loop. Each job gets a copy of the context in which this was made."""
 
     def __init__(self, manager: Manager, runner: Runner, metrics: Metrics, on_stuck: Callable[[], None]) -> None:
         self._manager = manager
@@ -46,6 +47,7 @@ class Workers:
         metrics.abandoned.set_function(lambda: len(self._abandoned))
 
     def start_waiting(self) -> None:
+        """Starts as many waiting jobs as the manager allows."""
         while (lease := self._manager.take()) is not None:
             lease.started_s = time.monotonic()
             self._running[lease] = self._loop.create_task(self._work(lease), context=self._context.copy())
@@ -53,10 +55,11 @@ class Workers:
             self._has_ended.set()
 
     def list_running(self) -> list[Lease]:
-        """With the abandoned ones. May be called from any thread."""
+        """Returns the leases of the running jobs, including abandoned ones. May be called from any thread."""
         return list(self._running.copy() | self._abandoned.copy())
 
     def interrupt(self, lease: Lease) -> None:
+        """Tells a job's handler to stop, and abandons it if it still runs after CANCEL_S_MAX."""
         lease.job.is_cancelled = True
         self._runner.interrupt(lease)
         self._loop.call_later(CANCEL_S_MAX, self._abandon, lease)

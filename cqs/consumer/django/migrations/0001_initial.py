@@ -2,6 +2,8 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
+    """Creates the tables of unsent and of completed jobs."""
+
     initial = True
     operations = [
         migrations.CreateModel(

@@ -2,6 +2,8 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
+    """Creates the table of jobs' statuses and results."""
+
     dependencies = [("cqs", "0001_initial")]
     operations = [
         migrations.CreateModel(
