@@ -53,7 +53,7 @@ _CANCEL = BatchAction("CancelMessages", BatchResult[pools.CancelMessagesResultEn
 
 
 def _derive(request: Callable[P, Shape], result: type[T]) -> Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]:
-    """The method of the action whose input is `request`."""
+    """Returns the method of the action whose input is `request`."""
     action = request.__name__.removesuffix("Request")
 
     async def method(self: Actions, /, *args: P.args, **members: P.kwargs) -> T:
@@ -64,6 +64,8 @@ def _derive(request: Callable[P, Shape], result: type[T]) -> Callable[Concatenat
 
 
 class Actions(BatchCaller):
+    """Offers the server's actions as coroutines. The async and the blocking client supply the I/O."""
+
     async def call(self, /, action: str, *, wait_s: float = 0, **members: object) -> dict[str, Any]:
         """Calls any action with its wire names, and returns the response as JSON has it. Members that are None are not
         sent. `wait_s` is added to the timeout. Never gathered."""
@@ -86,7 +88,8 @@ class Actions(BatchCaller):
         message_group_id: str | None = None,
         message_deduplication_id: str | None = None,
     ) -> pools.SentEntry:
-        """Concurrent calls are sent as one batch. Messages reach a FIFO queue in the order of the calls."""
+        """Sends one message, and returns the server's result with its id. Concurrent calls are sent as one batch.
+        Messages reach a FIFO queue in the order of the calls."""
         members = {
             "MessageBody": message_body or "",
             "DelaySeconds": delay_seconds,
@@ -110,6 +113,8 @@ class Actions(BatchCaller):
         message_attribute_names: Sequence[str] | None = None,
         receive_request_attempt_id: str | None = None,
     ) -> list[Message]:
+        """Receives messages, which then stay hidden for the visibility timeout. Returns an empty list if none comes
+        within the wait."""
         members = {
             "QueueUrl": queue_url,
             "MaxNumberOfMessages": max_number_of_messages,
@@ -141,11 +146,12 @@ class Actions(BatchCaller):
         return (await self._call("PopMessages", ReceiveMessageResult, members, wait_time_seconds or 0)).messages
 
     async def delete_message(self, queue_url: str, receipt_handle: str) -> None:
-        """Concurrent calls are sent as one batch."""
+        """Deletes a received message by its receipt handle. Concurrent calls are sent as one batch."""
         await self._gather(_DELETE, queue_url, encode_members({"ReceiptHandle": receipt_handle or ""}), may_repeat=True)
 
     async def change_message_visibility(self, queue_url: str, receipt_handle: str, visibility_timeout: int) -> None:
-        """Concurrent calls are sent as one batch, in the order of the calls."""
+        """Hides a received message for `visibility_timeout` seconds from now. Concurrent calls are sent as one batch,
+        in the order of the calls."""
         members = {"ReceiptHandle": receipt_handle or "", "VisibilityTimeout": visibility_timeout}
         await self._gather(_CHANGE_VISIBILITY, queue_url, encode_members(members), may_repeat=True)
 
@@ -159,8 +165,9 @@ class Actions(BatchCaller):
         count_attempt: bool | None = None,
         reason: str | None = None,
     ) -> pools.ChangeLeasesResultEntry:
-        """One entry of ChangeLeases; gathered, in the order of the calls. A requeue or dead-letter that is in doubt is
-        not repeated: it would be refused, or end the lease of the next receiver."""
+        """Extends or ends the lease of a pool's message. Concurrent calls are sent as one ChangeLeases, in the order of
+        the calls. A requeue or dead-letter that is in doubt is not repeated: it would be refused, or end the lease of
+        the next receiver."""
         members = {
             "ReceiptHandle": receipt_handle or "",
             "Change": change,
@@ -180,8 +187,8 @@ class Actions(BatchCaller):
         message_group_id: str | None = None,
         search: bool = False,
     ) -> str:
-        """One entry of CancelMessages; gathered. Returns "cancelled", "in_flight", "not_found", or "unknown" if a
-        search has reached its limit."""
+        """Removes a waiting message from a pool, by its id or its key. Concurrent calls are sent as one CancelMessages.
+        Returns "cancelled", "in_flight", "not_found", or "unknown" if a search has reached its limit."""
         if (message_id is None) == (key is None):
             raise TypeError("cancel_message() takes either message_id or key")
         members = {"MessageId": message_id, "Key": key, "MessageGroupId": message_group_id, "Search": search or None}
@@ -190,7 +197,7 @@ class Actions(BatchCaller):
     async def create_queue(
         self, queue_name: str, *, attributes: Mapping[str, str] | None = None, tags: Mapping[str, str] | None = None
     ) -> str:
-        """Returns its URL."""
+        """Creates a queue, and returns its URL."""
         members = {"QueueName": queue_name, "Attributes": dict(attributes or {}), "tags": dict(tags or {}) or None}
         return (await self._call("CreateQueue", queues.CreateQueueResult, members)).queue_url
 
@@ -199,8 +206,8 @@ class Actions(BatchCaller):
         return (await self._call("GetQueueUrl", queues.GetQueueUrlResult, members)).queue_url
 
     async def queue_url(self, name: str) -> str:
-        """The URL of the queue with this name or ARN; a URL is returned unchanged. If there is none, the error names
-        the queue and says what to do."""
+        """Returns the URL of the queue with this name or ARN; a URL is returned unchanged. If there is none, the error
+        names the queue and says what to do."""
         if "/" in name:
             return name
         key = name_of_arn(name)
@@ -213,7 +220,7 @@ class Actions(BatchCaller):
             raise error.hinted(f"{name!r}; `cqs ls` lists the queues, `cqs create` creates one") from error
 
     async def find_queue(self, name: str) -> str | None:
-        """As `queue_url`; None if there is no such queue."""
+        """Returns a queue's URL as `queue_url` does, or None if there is no such queue."""
         try:
             return await self.queue_url(name)
         except CallFailed as error:
@@ -222,11 +229,11 @@ class Actions(BatchCaller):
             return None
 
     async def queue_arn(self, name: str) -> str:
-        """The ARN of the queue with this name, URL or ARN."""
+        """Returns the ARN of the queue with this name, URL or ARN."""
         return (await self.get_queue_attributes(await self.queue_url(name), ["QueueArn"]))["QueueArn"]
 
     async def list_queues(self, /, queue_name_prefix: str | None = None, **filters: object) -> list[str]:
-        """The URLs from all pages. `filters` are further members, by their wire names."""
+        """Returns the URLs from all pages. `filters` are further members, by their wire names."""
         members = {"QueueNamePrefix": queue_name_prefix, "MaxResults": LIST_RESULTS_MAX, **filters}
         urls: list[str] = []
         while True:

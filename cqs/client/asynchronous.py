@@ -113,7 +113,8 @@ class AsyncClient(Actions):
         return await outcome
 
     async def _drain(self, backlog: Backlog) -> None:
-        """A task of its own, so that no caller's cancellation reaches the call."""
+        """Sends batches until the backlog is empty. It runs as a task of its own, so that no caller's cancellation
+        reaches the call."""
         try:
             while batch := backlog.take():
                 await self._deliver(backlog, batch)
@@ -141,13 +142,14 @@ class _Connection(asyncio.Protocol):
 
     @property
     def is_usable(self) -> bool:
-        """Asks the socket too, as a busy loop may not have noticed yet that the server has closed it."""
+        """Whether this idle connection can carry another call. Asks the socket too, as a busy loop may not have noticed
+        yet that the server has closed it."""
         if self._loop is not asyncio.get_running_loop() or self._transport.is_closing():
             return False
         return self._loop.time() - self._used_s < IDLE_S_MAX and not is_closed(self._fd)
 
     def write(self, request: bytes) -> None:
-        """Raises OSError."""
+        """Sends a request. Raises OSError."""
         if self._transport.is_closing():
             raise ConnectionResetError
         self._response = Response()
@@ -155,7 +157,7 @@ class _Connection(asyncio.Protocol):
         self._transport.write(request)
 
     async def read(self, timeout_s: float) -> Response:
-        """Raises OSError. May be called again after a timeout."""
+        """Waits for the whole response. Raises OSError. May be called again after a timeout."""
         async with asyncio.timeout(timeout_s):
             await self._answered.wait()
         if self._error is not None:

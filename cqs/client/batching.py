@@ -17,21 +17,22 @@ from cqs.limits import BATCH_SIZE_MAX
 from cqs.shapes.batches import BatchResultErrorEntry
 
 CALLS_MAX = 8
-"""Under way at once, for one action and queue."""
+"""The most calls under way at once, for one action and queue."""
 _ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "SerializationException")
 """With these, one bad entry can fail a whole call: a FIFO message without a group, a member of the wrong type."""
 T = TypeVar("T")
 
 
 class BatchResult(msgspec.Struct, Generic[T], rename="pascal"):
-    """The response of any batch action. `T` has an `id`."""
+    """Holds the response of any batch action. `T` has an `id`."""
 
     successful: list[T] = []
     failed: list[BatchResultErrorEntry] = []
 
 
 class BatchAction(Generic[T]):
-    """An action that takes `QueueUrl` and `Entries`. `calls_max` 1 keeps the entries in order."""
+    """Describes an action that takes `QueueUrl` and `Entries`, with its limits. A `calls_max` of 1 keeps the entries in
+    order."""
 
     def __init__(self, name: str, result: type[BatchResult[T]], entries_max: int, calls_max: int) -> None:
         self.name = name
@@ -41,7 +42,7 @@ class BatchAction(Generic[T]):
 
 
 class PendingResult(Protocol):
-    """Where a caller gets its result: a future. It is done early if the caller has left."""
+    """Passes an entry's result to its caller, as a future does. It is done early if the caller has left."""
 
     def done(self) -> bool: ...
     def set_result(self, result: Any, /) -> None: ...
@@ -49,7 +50,8 @@ class PendingResult(Protocol):
 
 
 class Entry(msgspec.Struct):
-    """`members` is a JSON object without the Id, and never shorter than the size that SQS counts."""
+    """Holds one caller's part of a batch. `members` is a JSON object without the Id, and never shorter than the size
+    that SQS counts."""
 
     members: bytes
     may_repeat: bool
@@ -57,7 +59,7 @@ class Entry(msgspec.Struct):
 
 
 class Backlog:
-    """The entries that wait for one action on one queue, and the number of its calls under way."""
+    """Holds the entries that wait for one action on one queue, and the number of its calls under way."""
 
     def __init__(self, action: BatchAction[Any], queue_url: str) -> None:
         self.action = action
@@ -73,7 +75,7 @@ class Backlog:
         return self.calls < self.action.calls_max and len(self.waiting) >= self.action.entries_max
 
     def take(self) -> list[Entry]:
-        """The oldest entries that fit into one call, without those whose callers have left."""
+        """Removes and returns the oldest entries that fit into one call, without those whose callers have left."""
         batch: list[Entry] = []
         size = 0
         while self.waiting and len(batch) < self.action.entries_max:
@@ -88,14 +90,15 @@ class Backlog:
 
 
 class BatchCaller(Caller):
-    """Subclasses keep the backlogs, and decide who makes the next call."""
+    """Sends many callers' entries as one batch call, and gives each caller its own result. Subclasses keep the
+    backlogs, and decide who makes the next call."""
 
     @abstractmethod
     async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
-        """The result of one entry. Raises CallFailed."""
+        """Adds an entry to the queue's next batch, and returns its result. Raises CallFailed."""
 
     async def _deliver(self, backlog: Backlog, batch: list[Entry]) -> None:
-        """Gives every entry its outcome, even if it is interrupted."""
+        """Sends a batch, and gives every entry its outcome, even if it is interrupted."""
         try:
             await self._call_batch(backlog, batch)
         finally:
@@ -134,7 +137,7 @@ class BatchCaller(Caller):
 
 
 def _fail(entries: list[Entry], error: CallFailed) -> None:
-    """Each caller gets a copy, because raising an exception changes it."""
+    """Fails the entries that have no result yet. Each caller gets a copy, because raising an exception changes it."""
     for entry in entries:
         if not entry.outcome.done():
             own = copy.copy(error)

@@ -42,12 +42,13 @@ def finish(call: Coroutine[Any, Any, T]) -> T:
 
 
 def get_actions(client: Client) -> Actions:
-    """The client's methods as coroutines for `finish`, for code that serves both clients. Not valid after a fork."""
+    """Returns the client's methods as coroutines for `finish`, for code that serves both clients. Not valid after a
+    fork."""
     return client._get_actions()
 
 
 def _shorten(wait_s: float) -> float:
-    """To the caller's deadline. Raises TimeoutError if that has passed."""
+    """Returns the wait, cut to the caller's deadline. Raises TimeoutError if that has passed."""
     if (left_s := _DEADLINE_S.get() - time.monotonic()) <= 0:
         raise TimeoutError
     return min(wait_s, left_s)
@@ -190,7 +191,7 @@ class _BlockingActions(Actions):
         self._call_ended = threading.Condition()
 
     def connect(self, route: Settings) -> socket.socket:
-        """An idle connection, else a new one. Raises CallFailed."""
+        """Returns an idle connection, else a new one. Raises CallFailed."""
         while idle := _pop(self._idle.get(route.endpoint, [])):
             connection, used_s = idle
             if time.monotonic() - used_s < IDLE_S_MAX and not is_closed(connection.fileno()):
@@ -257,8 +258,9 @@ class _BlockingActions(Actions):
         return response
 
     async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
-        """The waiting threads take turns to make the calls. If one is interrupted in a call (KeyboardInterrupt), the
-        entries of that call are in doubt."""
+        """Adds an entry to the queue's next batch, and blocks until it has its result. The waiting threads take turns
+        to make the calls. If one is interrupted in a call (KeyboardInterrupt), the entries of that call are in
+        doubt."""
         key, outcome = (action, queue_url), _Outcome()
         with self._call_ended:
             backlog = self._backlogs.get(key)
@@ -282,7 +284,7 @@ class _BlockingActions(Actions):
         return cast("T", outcome.result)
 
     def _wait_for_turn(self, backlog: Backlog, outcome: _Outcome) -> list[Entry]:
-        """The batch that this thread is to deliver; empty once it has its outcome."""
+        """Returns the batch that this thread is to deliver; empty once it has its outcome."""
         with self._call_ended:
             while not outcome.is_done:
                 if backlog.needs_call and (batch := backlog.take()):
@@ -293,7 +295,7 @@ class _BlockingActions(Actions):
 
 
 class _Outcome:
-    """As much of a future as a batch needs."""
+    """Holds an entry's result for a blocking caller. Implements `PendingResult`."""
 
     is_done = False
     result: object = None
@@ -310,7 +312,7 @@ class _Outcome:
 
 
 def _pop(items: list[T]) -> T | None:
-    """Atomic, unlike a test and a pop."""
+    """Removes and returns the last item, or returns None. It is atomic, unlike a test and a pop."""
     try:
         return items.pop()
     except IndexError:

@@ -45,13 +45,14 @@ T = TypeVar("T")
 
 
 def is_repeatable(action: str, members: Mapping[str, object]) -> bool:
-    """Whether a call in doubt may be made again. That of an unknown action may not."""
+    """Returns whether a call in doubt may be made again. That of an unknown action may not."""
     repeat = ACTIONS[action].repeat if action in ACTIONS else "never"
     return repeat == "always" or (repeat == "fifo" and str(members.get("QueueUrl")).endswith(".fifo"))
 
 
 class Caller(ABC):
-    """Subclasses supply the I/O."""
+    """Sends each request to the right endpoint or node, and retries it where that is safe. Subclasses supply the
+    I/O."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -61,14 +62,16 @@ class Caller(ABC):
 
     @abstractmethod
     async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
-        """One attempt, whose wait `_failover` watches. Raises CallFailed without a response."""
+        """Sends a request once, and waits for its response while `_failover` watches. Raises CallFailed without a
+        response."""
 
     @abstractmethod
     async def _sleep(self, seconds: float) -> None: ...
 
     @abstractmethod
     async def _limit_time(self, deadline_s: float, call: Callable[[], Awaitable[T]]) -> T:
-        """Raises TimeoutError or CallFailed when `time.monotonic` reaches the deadline."""
+        """Runs the call until a deadline. Raises TimeoutError or CallFailed when `time.monotonic` reaches the
+        deadline."""
 
     @abstractmethod
     def _start_refresh(self) -> None:
@@ -91,7 +94,8 @@ class Caller(ABC):
     async def _request(
         self, action: str, queue_url: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0
     ) -> T:
-        """`queue_url` "" = none. Raises as `_repeat`."""
+        """Calls an action of SQS with retries, and decodes its result. `queue_url` is empty if it names no queue.
+        Raises as `_repeat`."""
         timeout_s = TIMEOUT_S + wait_s
 
         async def attempt(settings: Settings) -> T:
@@ -103,7 +107,8 @@ class Caller(ABC):
         return await self._repeat(attempt, may_repeat=may_repeat)
 
     async def _repeat(self, attempt: Callable[[Settings], Awaitable[T]], *, may_repeat: bool) -> T:
-        """Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
+        """Makes attempts, with backoff, until one succeeds or no more are allowed. Raises the last attempt's
+        CallFailed, which is in doubt if any attempt was."""
         attempts_left, is_in_doubt, backoff_s = self._settings.attempts, False, _BACKOFF_S_FIRST
         wait_until_s = 0.0
         while True:
@@ -125,7 +130,8 @@ class Caller(ABC):
     async def _attempt_at_node(
         self, given: Settings, action: str, queue_url: str, body: bytes, result: type[T], timeout_s: float
     ) -> T:
-        """One attempt: it passes over nodes that take no connection, and so writes the request at most once."""
+        """Makes one attempt at the queue's node. It passes over only the nodes that take no connection, and so writes
+        the request at most once."""
         routes, passed = self._routes[given], []
         if routes.is_refresh_due:
             self._start_refresh()
@@ -154,7 +160,7 @@ class Caller(ABC):
         check_ready(route, await self._exchange(route, build_ready_request(route), _READY_S))
 
     async def _describe(self, route: Settings) -> DescribeClusterResult:
-        """Leaves no connection open, since it may outlast `close`."""
+        """Calls DescribeCluster. Leaves no connection open, since it may outlast `close`."""
         request = build_request(route, "DescribeCluster", b"{}", "Connection: close\r\n")
         return decode_result(route, await self._exchange(route, request, _DESCRIBE_S), DescribeClusterResult)
 

@@ -11,7 +11,7 @@ _THROTTLED = ("RequestThrottled", "ThrottlingException")
 
 
 class CallFailed(CqsError):
-    """The server refused the call or could not be reached.
+    """Raised when the server refused the call or could not be reached.
 
     `code` is AWS's error code and `status` the HTTP status; "" and 0 without a response. `is_in_doubt`: the call may
     have had its effect. `is_transient`: the same call may succeed later. `is_standby`: the server stands by, and did
@@ -35,7 +35,7 @@ class CallFailed(CqsError):
         return self.code == "UnknownOperationException"
 
     def hinted(self, hint: str) -> CallFailed:
-        """The same failure, with what to do."""
+        """Returns a copy of this error whose text ends with the hint."""
         hinted = copy.copy(self)
         hinted.args = (f"{str(self).removesuffix('.')}: {hint}",)
         return hinted

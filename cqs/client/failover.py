@@ -25,7 +25,8 @@ T = TypeVar("T")
 
 
 class Failover:
-    """Threads may share it: a lost update costs one more question."""
+    """Directs calls to the endpoint that serves, and moves to the next when that one fails. Threads may share it: a
+    lost update costs one more request to /ready."""
 
     def __init__(self, endpoints: Sequence[Settings], ask_ready: Callable[[Settings], Awaitable[None]]) -> None:
         """`ask_ready` raises CallFailed unless the endpoint serves."""
@@ -38,7 +39,7 @@ class Failover:
         return self._last[0]
 
     async def choose(self) -> Settings:
-        """Raises CallFailed if none serves, with the reason of each."""
+        """Returns an endpoint that serves. Raises CallFailed if none serves, with the reason of each."""
         current, served_s = self._last
         if len(self._endpoints) == 1 or monotonic() - served_s < FRESH_S:
             return current
@@ -58,8 +59,8 @@ class Failover:
         raise failure
 
     async def attempt(self, call: Callable[[Settings], Awaitable[T]]) -> T:
-        """Goes on at once after an endpoint that took no connection or stands by, so the call has its effect at most
-        once. Raises CallFailed."""
+        """Makes the call at the endpoint that serves. Goes on at once after an endpoint that took no connection or
+        stands by, so the call has its effect at most once. Raises CallFailed."""
         others = len(self._endpoints) - 1
         while True:
             route = await self.choose()
@@ -92,7 +93,8 @@ class Failover:
         return await wait(timeout_s)
 
     async def _is_replaced(self, route: Settings) -> bool:
-        """The nodes of a cluster all serve, so another's doing so does not show that this one has stopped."""
+        """Returns whether another endpoint serves and this one does not. The nodes of a cluster all serve, so another's
+        doing so does not show that this one has stopped."""
         is_another_serving = False
         try:
             if is_another_serving := await self.choose() is not route:

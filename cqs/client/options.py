@@ -22,7 +22,7 @@ ZERO_HOP_VARIABLE = "CQS_ZERO_HOP"
 
 
 class Options(TypedDict, total=False):
-    """The keywords of a client. What is absent or None comes from `environ`, by default the process's."""
+    """Lists the keywords of a client. What is absent or None comes from `environ`, by default the process's."""
 
     region: str | None
     """The region to sign for. The default is AWS_REGION, then AWS_DEFAULT_REGION, then us-east-1."""
@@ -47,18 +47,18 @@ def find_endpoint(environ: Mapping[str, str]) -> str | None:
 
 
 def split_endpoints(endpoint: str | Sequence[str]) -> list[str]:
-    """The URLs, unchecked. A comma that no scheme follows is part of a URL."""
+    """Returns the URLs, unchecked. A comma that no scheme follows is part of a URL."""
     urls = re.split(r"\s*,\s*(?=\w+://)", endpoint if isinstance(endpoint, str) else ",".join(endpoint))
     return list(dict.fromkeys(url.rstrip("/") for url in urls))
 
 
 def widen_endpoint(server: str, endpoint: str | None) -> str:
-    """The endpoint for a queue whose URL names `server`: all of `endpoint`, if that is one of them."""
+    """Returns the endpoint for a queue whose URL names `server`: all of `endpoint`, if that is one of them."""
     return endpoint if endpoint and server in split_endpoints(endpoint) else server
 
 
 class Settings:
-    """Options, completed and checked, for one endpoint."""
+    """Holds a client's checked options for one endpoint, completed from the environment and the defaults."""
 
     def __init__(self, endpoint: str | Sequence[str] | None, options: Options) -> None:
         """Raises ConfigError for a value that can't be used, and TypeError for an unknown keyword."""
@@ -95,15 +95,15 @@ class Settings:
 
     @property
     def endpoints(self) -> list[Settings]:
-        """Those for each endpoint that was given, these first."""
+        """The settings for each endpoint that was given, beginning with these."""
         return [self, *self._others]
 
     def join_endpoints(self) -> str:
         return ",".join(one.endpoint for one in self.endpoints)
 
     def redirect(self, url: str) -> Settings:
-        """The same for a node or a further endpoint, which is given up sooner since there are others.
-        Raises ConfigError."""
+        """Returns a copy for a node or a further endpoint, which is given up sooner since there are others. Raises
+        ConfigError."""
         node = copy.copy(self)
         node._set_endpoint(url)
         node.connect_s = _NODE_CONNECT_S

@@ -34,9 +34,9 @@ from cqs.sharding.rendezvous import Ring
 from cqs.util.net import parse_address
 
 REFRESH_S_MIN = 1.0
-"""Between two refreshes, whatever versions arrive."""
+"""The least time between two refreshes, whatever versions arrive."""
 RETRY_S = 30.0
-"""Until a node that could not be used, or an endpoint that refused to name the nodes, is asked again."""
+"""The time until a node that could not be used, or an endpoint that refused to name the nodes, is asked again."""
 VIEW_S_MAX = 30.0
 """A view that no response has confirmed for so long is not used: its addresses may have new owners."""
 _RANKS_CACHED_MAX = 4_096
@@ -48,13 +48,14 @@ class _Node:
     settings: Settings
     worker_ids: list[str]
     route: Settings | None = None
-    """Where its calls go; None = to the next in rank."""
+    """Where its calls go. With None, they go to the next node in rank."""
     probe_s: float = 0.0
     """Without a route, when to try it."""
 
 
 class Routes:
-    """Threads may share it, if only one refreshes at a time: a lost update costs one call a detour."""
+    """Keeps a client's view of a cluster's nodes, and chooses the node for each call. Threads may share it, if only one
+    refreshes at a time: a lost update costs one call a detour."""
 
     def __init__(self, given: Settings) -> None:
         self._given = given
@@ -70,10 +71,11 @@ class Routes:
         return max(self._due_s, self._earliest_s) <= monotonic()
 
     def list_endpoints(self) -> list[str]:
-        """Those that calls may go to."""
+        """Returns the URLs that calls may go to."""
         return [self._given.endpoint, *self._nodes]
 
     def pick(self, queue_url: str, *, is_send: bool = False) -> Settings:
+        """Returns the usable node that ranks first for this queue and producer, or else the given endpoint."""
         nodes = self._nodes
         if nodes and monotonic() - self._confirmed_s < VIEW_S_MAX:
             producer = "" if is_send and queue_url.endswith(".fifo") else self._producer
@@ -83,14 +85,15 @@ class Routes:
         return self._given
 
     def note_version(self, version: str) -> None:
-        """Takes that of a response; "" = it had none."""
+        """Takes a response's view version, which confirms the view or makes a refresh due. It is empty if the response
+        had none."""
         if version == self._version:
             self._confirmed_s = monotonic()
         elif version:
             self._due_s = -math.inf
 
     def note_failure(self, route: Settings) -> None:
-        """A node is avoided until it has answered a probe."""
+        """Avoids a node until it has answered a probe, and makes a refresh due."""
         if route is not self._given and (node := self._nodes.get(route.endpoint)):
             node.route = None
         if self._nodes:
@@ -112,7 +115,8 @@ class Routes:
         self._due_s = min([self._due_s, *(node.probe_s for node in self._nodes.values() if node.route is None)])
 
     async def _read_view(self, describe: Describe) -> DescribeClusterResult:
-        """From the endpoint, else from a node in use: the endpoint may be a node that died. Raises CallFailed."""
+        """Reads the list of nodes from the endpoint, else from a node in use: the endpoint may be a node that died.
+        Raises CallFailed."""
         try:
             return await describe(self._given)
         except CallFailed:
@@ -133,8 +137,9 @@ class Routes:
         self._nodes, self._version, self._confirmed_s = nodes, view.view_version, monotonic()
 
     async def _probe(self, node: _Node, describe: Describe) -> Settings | None:
-        """The node's route. Behind NAT, its address may be that of another cluster's node, which must get no message.
-        The share of an older node goes to the endpoint, or the first node to be upgraded would get all calls."""
+        """Asks a node who it is, and returns where its calls are to go, or None if it can't be used. Behind NAT, its
+        address may be that of another cluster's node, which must get no message. The share of an older node goes to the
+        endpoint, or the first node to be upgraded would get all calls."""
         try:
             view = await describe(node.settings)
         except CallFailed as error:
@@ -143,8 +148,8 @@ class Routes:
 
 
 def admit(given: Settings, url: str) -> Settings | None:
-    """The settings for a node that `given` named. None if credentials may not go there: over a weaker scheme, or to
-    this machine or its link on the word of another machine."""
+    """Returns the settings for a node that `given` named, or None if credentials may not go there: over a weaker
+    scheme, or to this machine or its link on the word of another machine."""
     try:
         node = given.redirect(url)
     except ConfigError:

@@ -15,7 +15,7 @@ import msgspec
 
 
 class Keys(msgspec.Struct, frozen=True):
-    """The credentials for signing. `token` "" = none."""
+    """Holds the credentials with which requests are signed. `token` is empty unless they have a session token."""
 
     key_id: str
     secret: str
@@ -28,7 +28,7 @@ class Keys(msgspec.Struct, frozen=True):
 def sign_headers(
     keys: Keys, region: str, path: str, headers: Mapping[str, str], body: bytes, now: datetime, service: str = "sqs"
 ) -> dict[str, str]:
-    """The headers plus date and signature. `headers` must include Host; `now` is in UTC."""
+    """Returns the headers plus date and signature. `headers` must include Host; `now` is in UTC."""
     stamp = now.strftime("%Y%m%dT%H%M%SZ")
     every = {**headers, "X-Amz-Date": stamp}
     if keys.token:

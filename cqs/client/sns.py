@@ -19,14 +19,16 @@ _NOT_SERVED = ("InvalidAction", "NoSuchVersion")
 
 
 def build_request(settings: Settings, action: str, members: Mapping[str, object]) -> bytes:
-    """Members are texts, and lists and dictionaries of them; those that are None are left out."""
+    """Returns the HTTP request for an action of SNS. Members are texts, and lists and dictionaries of them; those that
+    are None are left out."""
     fields = list(_flatten("", {"Action": action, "Version": _VERSION, **members}))
     headers = {"Host": settings.authority, "Content-Type": "application/x-www-form-urlencoded"}
     return build_post(settings, "sns", headers, urlencode(fields, errors="surrogatepass").encode())
 
 
 def decode_result(settings: Settings, response: Response, action: str) -> dict[str, Any]:
-    """Raises CallFailed for an error response, and for one that is not of the protocol."""
+    """Returns the members of the action's result, parsed from XML. Raises CallFailed for an error response, and for one
+    that is not of the protocol."""
     status = response.status
     foreign = CallFailed(f"{settings.endpoint} does not serve SNS (status {status})", status=status)
     try:

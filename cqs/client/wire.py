@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 def encode_members(members: Mapping[str, object]) -> bytes:
-    """A JSON object of those that are not None."""
+    """Returns the members that are not None as a JSON object."""
     present = {name: value for name, value in members.items() if value is not None}
     try:
         return msgspec.json.encode(present)
@@ -41,7 +41,7 @@ def encode_members(members: Mapping[str, object]) -> bytes:
 
 
 def build_request(settings: Settings, action: str, body: bytes, unsigned: str = "") -> bytes:
-    """`unsigned`: further header lines, which a proxy may drop."""
+    """Returns the HTTP request for an action of SQS. `unsigned` has further header lines, which a proxy may drop."""
     if not (action.isascii() and action.isalnum()):
         raise ValueError(f"{action!r} is not the name of an action")
     headers = {
@@ -58,7 +58,7 @@ def build_request(settings: Settings, action: str, body: bytes, unsigned: str = 
 
 
 def build_post(settings: Settings, service: str, headers: Mapping[str, str], body: bytes, unsigned: str = "") -> bytes:
-    """Signed for the service, if there are keys."""
+    """Returns the bytes of a POST request, signed for the service if there are keys."""
     if settings.keys is not None:
         headers = sign_headers(settings.keys, settings.region, settings.path, headers, body, datetime.now(UTC), service)
     fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
@@ -70,7 +70,7 @@ def build_ready_request(settings: Settings) -> bytes:
 
 
 class Response:
-    """One response, parsed as it arrives. The `on_` methods are httptools' callbacks."""
+    """Parses one HTTP response as it arrives. The `on_` methods are httptools' callbacks."""
 
     def __init__(self) -> None:
         self.status = 0
@@ -85,7 +85,8 @@ class Response:
         self._parser = httptools.HttpResponseParser(self)
 
     def feed(self, data: bytes) -> None:
-        """b"" is the end of the connection. Raises OSError if that is too early, or if the data is not HTTP."""
+        """Parses the next bytes, where empty data means the end of the connection. Raises OSError if that is too early,
+        or if the data is not HTTP."""
         if data:
             try:
                 self._parser.feed_data(data)
@@ -126,7 +127,8 @@ class Response:
 
 
 def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
-    """Raises CallFailed for an error response, and for one that is not of the protocol."""
+    """Decodes the response's body as the type `result`. Raises CallFailed for an error response, and for one that is
+    not of the protocol."""
     status, code, body = response.status, response.code, response.body or b"{}"
     try:
         if status == 200:
@@ -152,7 +154,7 @@ def check_ready(settings: Settings, response: Response) -> None:
 
 
 def build_refusal(settings: Settings, message: str, code: str, response: Response) -> CallFailed:
-    """The failure of a call that got an error response."""
+    """Returns the failure of a call that got an error response."""
     message, hint = join_hint(message, response.hint), _find_hint(code, settings.keys)
     failure = CallFailed(message.removesuffix(".") + hint if hint else message, code, response.status)
     if response.is_standby and response.status == 503:
@@ -161,7 +163,7 @@ def build_refusal(settings: Settings, message: str, code: str, response: Respons
 
 
 def build_failure(settings: Settings, error: OSError, *, was_sent: bool) -> CallFailed:
-    """The failure of a call that got no response."""
+    """Returns the failure of a call that got no response."""
     failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error, settings)}")
     failure.is_in_doubt = was_sent
     failure.is_transient = was_sent or not isinstance(error, ssl.SSLError) or isinstance(error, ssl.SSLEOFError)
@@ -169,14 +171,14 @@ def build_failure(settings: Settings, error: OSError, *, was_sent: bool) -> Call
 
 
 def is_closed(fd: int) -> bool:
-    """Whether the server has closed an idle connection: it sends nothing else between two calls."""
+    """Returns whether the server has closed an idle connection: it sends nothing else between two calls."""
     poll = select.poll()
     poll.register(fd, select.POLLIN)
     return bool(poll.poll(0))
 
 
 def _find_hint(code: str, keys: Keys | None) -> str:
-    """What to do about an error, where SQS's text does not say."""
+    """Returns what to do about an error, where SQS's text does not say."""
     if code == "InvalidClientTokenId" and keys is not None and keys.token:
         return ", and without AWS_SESSION_TOKEN"
     if (code == "MissingAuthenticationToken") is (keys is None):
