@@ -13,9 +13,9 @@ from cqs.errors import ConfigError
 from cqs.filters import event_patterns
 
 PAYLOAD_BYTES_MAX = 6 * 2**20
-"""Of an event, and of a response."""
+"""The largest size of an event, and of a response."""
 RECORDS_BYTES_MAX = PAYLOAD_BYTES_MAX - len(b'{"Records":[]}')
-"""With a comma for each."""
+"""The room for the records of one event, counting a comma for each."""
 FILTERS_MAX = 10
 _MEMBERS = (
     *("messageId", "receiptHandle", "body", "attributes", "messageAttributes", "md5OfMessageAttributes"),
@@ -25,10 +25,11 @@ _ERROR_MEMBERS = {"errorType", "errorMessage", "requestId", "stackTrace", "trace
 
 
 class FunctionError(Exception):
-    """The call has failed, and with it the whole batch."""
+    """Raised when a call of the function has failed, and with it the whole batch."""
 
 
 def build_record(message: dict[str, Any], queue_arn: str) -> dict[str, Any]:
+    """Converts a received message into a record of Lambda's SQS event."""
     attributes = message.get("MessageAttributes", {})
     return {
         "messageId": message["MessageId"],
@@ -50,11 +51,12 @@ def _build_attribute(value: dict[str, str]) -> dict[str, object]:
 
 
 def build_event(records: Iterable[bytes]) -> bytes:
+    """Joins encoded records into the JSON of one event."""
     return b'{"Records":[%b]}' % b",".join(records)
 
 
 class Filters:
-    """A mapping's event patterns."""
+    """Selects the records that reach a function, by its mapping's event patterns."""
 
     def __init__(self, patterns: Sequence[str | dict[str, Any]]) -> None:
         """Raises ConfigError."""
@@ -74,7 +76,8 @@ class Filters:
                 raise ConfigError(f"the filter {text} would delete every message: {reason}")
 
     def accept(self, record: dict[str, Any]) -> bool:
-        """Also a record that is too complex to be matched, since it would otherwise be deleted."""
+        """Returns whether the record matches a pattern, or there are none. One that is too complex to be matched is
+        accepted, since it would otherwise be deleted."""
         if not self._rules:
             return True
         try:
@@ -94,7 +97,7 @@ def _find_unknown_members(rule: event_patterns.Rule) -> set[str]:
 
 
 def _read_object(body: str) -> object:
-    """None for any other body, which is matched as text."""
+    """Decodes a body that is a JSON object. Returns None for any other, which is matched as text."""
     try:
         decoded = event_patterns.decode(body)
     except ValueError:
@@ -103,7 +106,7 @@ def _read_object(body: str) -> object:
 
 
 def is_error(response: bytes) -> bool:
-    """Whether it is what a runtime writes for an error, or Lambda's emulator for a timeout."""
+    """Returns whether it is what a runtime writes for an error, or Lambda's emulator for a timeout."""
     try:
         decoded = json.loads(response.decode(errors="replace"))
     except (ValueError, RecursionError):
@@ -123,7 +126,7 @@ class _Response(msgspec.Struct, rename="camel"):
 
 
 def read_failures(response: bytes, ids: Collection[str]) -> set[str]:
-    """The ids that a partial batch response names. Raises FunctionError for one that fails the whole batch."""
+    """Returns the ids that a partial batch response names. Raises FunctionError for one that fails the whole batch."""
     try:
         decoded: _Response | None = msgspec.json.decode(response.strip() or b"null", type=_Response | None)
     except (ValueError, RecursionError) as error:
@@ -137,7 +140,7 @@ def read_failures(response: bytes, ids: Collection[str]) -> set[str]:
 
 
 def _find_misspelling(response: bytes) -> str:
-    """A member that seems to name failures. Ignoring it would delete those messages."""
+    """Returns a member that seems to name failures. Ignoring it would delete those messages."""
     members = msgspec.json.decode(response, type=dict[str, msgspec.Raw])
     similar = (name for name in members if name.lower().replace("_", "").startswith("batchitemfail"))
     return next((name for name in similar if b"{" in bytes(members[name])), "")

@@ -27,23 +27,25 @@ _INVOKE_PATH = re.compile(INVOKE_PATH.format("([^/]+)") + "$")
 
 
 class Unavailable(CqsError):
-    """The function was not called, through no fault of the batch."""
+    """Raised when the function was not called, through no fault of the batch."""
 
 
 class Function(Protocol):
+    """Calls the user's function with events, wherever it runs."""
+
     name: str
 
     async def start(self, region: str) -> None:
-        """`region` is the queue's. Raises Unavailable."""
+        """Prepares for the first call. `region` is the queue's. Raises Unavailable."""
 
     async def invoke(self, event: bytes) -> bytes:
-        """The response. Raises FunctionError or Unavailable."""
+        """Calls the function with an event, and returns its response. Raises FunctionError or Unavailable."""
 
     async def close(self) -> None: ...
 
 
 def build_function(mapping: Mapping) -> Function:
-    """Raises ConfigError."""
+    """Returns the kind of `Function` that can call the mapping's target. Raises ConfigError."""
     if callable(mapping.function):
         return _Local(mapping, mapping.function)
     return (_Url if is_url(mapping.function) else _Processes)(mapping, mapping.function)
@@ -54,7 +56,8 @@ def _time_out(mapping: Mapping) -> FunctionError:
 
 
 class _Local:
-    """A thread can't be stopped, so a handler that exceeds its timeout fails when it returns."""
+    """Calls a handler in a thread of this process. A thread can't be stopped, so a handler that exceeds its timeout
+    fails when it returns."""
 
     def __init__(self, mapping: Mapping, handler: Callable[[Any, Any], object]) -> None:
         self.name = mapping.name or str(getattr(handler, "__name__", "function"))
@@ -89,7 +92,8 @@ class _Process:
             os.close(output)
 
     async def ask(self, request: bytes, timeout_s: float) -> bytes:
-        """Raises FunctionError, or TimeoutError. Unless the process has answered, it is killed."""
+        """Sends the child a request, and returns its answer. Raises FunctionError, or TimeoutError. Unless the process
+        has answered, it is killed."""
         self._child.send(request)
         try:
             answer = await asyncio.wait_for(self._inbox.get(), timeout_s)
@@ -126,7 +130,8 @@ class _Process:
 
 
 class _Processes:
-    """As on Lambda, a process runs one call at a time, is kept for later ones, and is killed at a timeout."""
+    """Calls a handler in child processes. As on Lambda, a process runs one call at a time, is kept for later ones, and
+    is killed at a timeout."""
 
     def __init__(self, mapping: Mapping, target: str) -> None:
         if not re.fullmatch(r"[\w.-]+:\w+", target):

@@ -15,7 +15,8 @@ _RANGES = {"batch_size": (1, 10_000), "window": (0, 300), "concurrency": (1, 1_0
 
 @dataclass(frozen=True)
 class Mapping:
-    """An event source mapping. Raises ConfigError for numbers that Lambda would refuse.
+    """Says which queue calls which function and in what batches, as an event source mapping of Lambda does. Raises
+    ConfigError for numbers that Lambda would refuse.
 
     A URL fails its batch by `X-Amz-Function-Error` or a status other than 2xx, 429 and 503. Local Invoke APIs also
     report failures with status 200: as a runtime's error object, as the text of a timeout or, in SAM's case, by an
@@ -35,14 +36,14 @@ class Mapping:
     """For how many seconds messages are gathered into a batch."""
     concurrency: int = CONCURRENCY
     timeout: int = TIMEOUT_S
-    """Seconds."""
+    """How many seconds a call may take."""
     report_batch_item_failures: bool = False
     filters: Sequence[str | dict[str, Any]] = ()
     """Patterns. If there are any, a message that matches none is deleted."""
     name: str = ""
-    """Of the function, in its context and the log."""
+    """The function's name, in its context and the log."""
     directory: str = "."
-    """In which `module:function` is imported and run."""
+    """The directory in which `module:function` is imported and run."""
     environment: dict[str, str] = field(default_factory=dict, repr=False)
     """Further variables for `module:function`."""
     import_paths: Sequence[str] = ()

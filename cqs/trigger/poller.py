@@ -38,7 +38,7 @@ from cqs.trigger.mapping import Mapping
 from cqs.trigger.source import QueueSource
 
 WAIT_S = 2
-"""Of a receive. A stop waits for it, since the messages of a cancelled one would stay hidden."""
+"""The length of a long poll. A stop waits for it, since the messages of a cancelled one would stay hidden."""
 MARGIN_S = 5
 """How long before its end the lease of a running call is first extended; at most half of it."""
 _LATENCY_S = 0.25
@@ -58,17 +58,18 @@ class _Lease:
     """When it was last given the length of a receive's."""
     extend_at_s: float
     held_until_s: float
-    """As far as the server has confirmed."""
+    """When the lease ends, as far as the server has confirmed."""
     confirmed_s: float = -math.inf
     """When the last confirmed extension was sent."""
     is_extended: bool = False
-    """Since `began_s`."""
+    """Whether it has been extended since `began_s`."""
     is_in_call: bool = False
 
 
 class Poller:
-    """With `until_idle` it waits for no message, raises what it would otherwise try again, and keeps the leases of
-    failed messages until `release`, so that a run tries each message once."""
+    """Receives a queue's messages, calls the function with batches of them, and deletes those that succeed. With
+    `until_idle` it waits for no message, raises what it would otherwise try again, and keeps the leases of failed
+    messages until `release`, so that a run tries each message once."""
 
     def __init__(
         self,
@@ -98,7 +99,7 @@ class Poller:
         self.source.on_extended = self._note_extension
 
     async def keep_leases(self) -> None:
-        """Runs until cancelled."""
+        """Extends each lease when it is due, until cancelled."""
         while True:
             await asyncio.sleep(TICK_S)
             now_s, length_s = time.monotonic(), self.source.extension_s
@@ -108,7 +109,8 @@ class Poller:
                     self.source.change(lease.handle, Change("extend", length_s))
 
     async def poll(self) -> None:
-        """Returns when the calls have ended, after a stop or, with `until_idle`, an empty receive."""
+        """Gathers batches, and starts a call for each. Returns when the calls have ended, after a stop or, with
+        `until_idle`, an empty receive."""
         async with asyncio.TaskGroup() as calls:
             while await self._slots.acquire():
                 await self.wait_for_changes(self._mapping.batch_size * self._mapping.concurrency)
@@ -130,13 +132,13 @@ class Poller:
                 self._leave(lease)
 
     async def wait_for_changes(self, count: int = 0) -> None:
-        """Until the server has confirmed all changes but so many."""
+        """Waits until at most `count` changes of leases are unconfirmed."""
         while self.source.unacknowledged > count:
             self._changed.clear()
             await self._changed.wait()
 
     async def _gather(self) -> None:
-        """Until the batch is full or its window has passed, which begins with the first message."""
+        """Receives messages until the batch is full or its window has passed, which begins with the first message."""
         size = sum(len(one.record) + 1 for one in self._gathered)
         end_s = time.monotonic() + self._mapping.window
         while not self._stopping.is_set():
@@ -160,7 +162,8 @@ class Poller:
                 await self.wait_for_changes()
 
     def _admit(self, record: dict[str, Any]) -> int:
-        """The bytes that it adds to an event."""
+        """Adds a record to the next batch, or deletes it if no filter matches. Returns the bytes that it adds to an
+        event."""
         handle, now_s, length_s = record["receiptHandle"], time.monotonic(), self.source.lease_s
         group = record["attributes"]["MessageGroupId"] if self._mapping.is_fifo else None
         lease = _Lease(
@@ -187,7 +190,8 @@ class Poller:
         return batch
 
     async def _feed(self, batches: Sequence[list[_Lease]]) -> None:
-        """Occupies a slot, also during the pause after a failure."""
+        """Calls the function with each batch in turn, and ends the leases by the outcomes. Occupies a slot, also during
+        the pause after a failure."""
         failed_groups: set[str | None] = set()
         for batch in batches:
             self._fail(one for one in batch if one.group in failed_groups)
@@ -207,7 +211,8 @@ class Poller:
         self._slots.release()
 
     async def _invoke(self, batch: list[_Lease]) -> set[str] | None:
-        """The ids that have failed; None if a stop or the loss of a lease came before the function could be called."""
+        """Calls the function, again while it is unavailable. Returns the ids that have failed, or None if a stop or the
+        loss of a lease came before the function could be called."""
         ids, event = {one.id for one in batch}, events.build_event(one.record for one in batch)
         while True:
             try:
@@ -232,7 +237,7 @@ class Poller:
         return None
 
     async def _call(self, batch: list[_Lease], event: bytes) -> bytes | None:
-        """None if a lease was lost before the call."""
+        """Calls the function once, and returns its response, or none if a lease was lost before the call."""
         async with self._turns:
             await self._renew([one for one in batch if one.handle in self._leases])
             if not all(one.handle in self._leases for one in batch):
@@ -246,7 +251,7 @@ class Poller:
                     lease.is_in_call = False
 
     async def _renew(self, leases: list[_Lease]) -> None:
-        """Leases that have waited begin anew, before the function can change them."""
+        """Restarts the leases that have waited, before the function can change them."""
         now_s, length_s = time.monotonic(), self.source.lease_s
         aged = [one for one in leases if now_s - one.began_s > min(length_s / 10, MARGIN_S)]
         for lease in aged:
@@ -290,7 +295,8 @@ class Poller:
                     self._leave(lease)
 
     def _leave(self, lease: _Lease) -> None:
-        """Changes only a lease that is longer than the queue's own: the function may have set a delay itself."""
+        """Lets a failed message return after the queue's visibility timeout. Changes only a lease that is longer than
+        the queue's own: the function may have set a delay itself."""
         del self._leases[lease.handle]
         if self.source.visibility_s < (self.source.extension_s if lease.is_extended else self.source.lease_s):
             self.source.change(lease.handle, Change("requeue", self.source.visibility_s))
@@ -300,7 +306,8 @@ class Poller:
             lease.confirmed_s, lease.held_until_s = sent_s, sent_s + length_s
 
     def _lose(self, handle: str) -> None:
-        """A lease that is gone before its time was ended on purpose, as by the function, whose outcome then counts."""
+        """Handles an extension that the server has refused. A lease that is gone before its time was ended on purpose,
+        as by the function, whose outcome then counts."""
         if (lease := self._leases.get(handle)) and lease.is_in_call and time.monotonic() < lease.held_until_s:
             lease.extend_at_s = math.inf
         elif (lease := self._leases.pop(handle, None)) and lease.record:

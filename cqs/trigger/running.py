@@ -21,9 +21,9 @@ _log = structlog.get_logger("cqs.trigger")
 
 
 def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[str]:
-    """For tests: calls the functions until none of the queues has a visible message, and tries each message once.
-    Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError
-    if a mapping can't be used, the server or a function can't be reached, or a delete is refused.
+    """Calls the functions until none of the queues has a visible message, for tests. It tries each message once.
+    Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError if
+    a mapping can't be used, the server or a function can't be reached, or a delete is refused.
 
     It waits for no window. A handler that is given as an object runs in a thread, one call at a time. It can't be
     stopped at its timeout, and fails if it returns late. An async test calls this through `asyncio.to_thread`.
@@ -34,7 +34,8 @@ def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[s
 async def run(
     mappings: Sequence[Mapping], endpoint: str | None, stopping: asyncio.Event, grace_s: float, *, until_idle: bool
 ) -> Counter[str]:
-    """Once `stopping` is set, the messages that were received have `grace_s` to succeed, and are then given back."""
+    """Runs a poller for each mapping, and returns how many messages had each outcome. Once `stopping` is set, the
+    messages that were received have `grace_s` to succeed, and are then given back."""
     pollers = [
         Poller(one, build_function(one), turns, endpoint, stopping, until_idle)
         for one, turns in zip(mappings, _share_turns(mappings), strict=True)
@@ -63,8 +64,8 @@ async def run(
 
 
 def _share_turns(mappings: Sequence[Mapping]) -> Iterator[asyncio.Semaphore]:
-    """For each mapping, what a call must hold. Handlers of this process run one at a time, since Lambda lets them keep
-    a call's state in globals."""
+    """Yields for each mapping the semaphore that its calls must hold. Handlers of this process run one at a time, since
+    Lambda lets them keep a call's state in globals."""
     local, reserved = asyncio.Semaphore(), dict[tuple[str, str], asyncio.Semaphore]()
     for one in mappings:
         if callable(one.function):
@@ -86,7 +87,8 @@ async def _start(pollers: Sequence[Poller], stack: AsyncExitStack) -> None:
 
 
 async def _poll(pollers: Sequence[Poller], until_idle: bool) -> None:
-    """A function may send to any queue, so all are idle only after a round in which none had a message."""
+    """Runs the pollers until all are stopped or idle. A function may send to any queue, so all are idle only after a
+    round in which none had a message."""
     if not until_idle:
         for poller in pollers:
             _log.info("trigger_started", queue=poller.source.location.name, function=poller.function.name)

@@ -39,7 +39,7 @@ _PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 class Context:
-    """A handler's second argument."""
+    """Imitates Lambda's context object, which a handler gets as its second argument."""
 
     function_version = "$LATEST"
     log_stream_name = "cqs-trigger"
@@ -61,7 +61,7 @@ class Context:
 def call_handler(
     handler: Callable[[Any, Any], object], event: bytes, name: str, timeout_s: int, memory_mb: int
 ) -> bytes:
-    """The response, as JSON. Raises FunctionError."""
+    """Calls the handler with an event and a new context, and returns the response, as JSON. Raises FunctionError."""
     decoded = json.loads(event)
     try:
         response = handler(decoded, Context(name, decoded["Records"][0]["eventSourceARN"], timeout_s, memory_mb))
@@ -128,7 +128,8 @@ def _serve(frames: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _build_variables(name: str, memory_mb: int, region: str, directory: str) -> dict[str, str]:
-    """A region that the user has set stays, since the handler may call other services there."""
+    """Returns the environment variables of Lambda's runtime. A region that the user has set stays, since the handler
+    may call other services there."""
     region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or region
     return {
         "AWS_REGION": region,

@@ -18,7 +18,8 @@ from cqs.limits import BATCH_ENTRIES_MAX
 
 
 class QueueSource(Source):
-    """A receive hides a message for the queue's visibility timeout, or for LEASE_S if it has none."""
+    """Receives from any queue, and deletes or hides its messages with SQS's batch actions. A receive hides a message
+    for the queue's visibility timeout, or for LEASE_S if it has none."""
 
     on_extended: Callable[[str, float, float], None]
     """Called with a handle, the monotonic time at which its extension was sent, and the seconds."""
@@ -39,7 +40,7 @@ class QueueSource(Source):
 
     @property
     def lease_s(self) -> int:
-        """Of a receive."""
+        """For how many seconds a receive hides a message."""
         return self._lease_s
 
     @property
@@ -47,7 +48,8 @@ class QueueSource(Source):
         return max(self._lease_s, LEASE_S)
 
     async def open(self) -> None:
-        """Raises CallFailed, or with `is_retrying` waits for a server that is down."""
+        """Looks up the queue's URL, ARN and visibility timeout. Raises CallFailed, or with `is_retrying` waits for a
+        server that is down."""
         while not self._url:
             try:
                 self._url = await self._open()

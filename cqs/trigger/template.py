@@ -30,8 +30,8 @@ def read_template(
     region: str | None = None,
     account: str | None = None,
 ) -> list[Mapping]:
-    """The template's enabled mappings. A function is what `functions` gives for its logical id or name; else it is
-    called through Lambda's Invoke API at `lambda_endpoint`; else its Python handler is imported from its code's
+    """Returns the template's enabled mappings. A function is what `functions` gives for its logical id or name; else it
+    is called through Lambda's Invoke API at `lambda_endpoint`; else its Python handler is imported from its code's
     directory. `endpoint`, `region` and `account` are the server's, for the URLs and ARNs in the template. Raises
     ConfigError.
 
@@ -89,7 +89,8 @@ def _build_mapping(declared: EventSourceMapping, given: str | Callable[[Any, Any
 
 
 def _list_import_paths(function: Function) -> Iterator[str]:
-    """Of its layers, of which a later one hides the modules of an earlier one."""
+    """Yields the folders of the function's layers, the last layer first, since its modules hide those of earlier
+    ones."""
     for layer in reversed(function.layers):
         if layer.content is None or not layer.content.exists():
             hint = "it is not on this machine; install its packages beside cqs"
