@@ -9,8 +9,8 @@ _START_MS = 1_790_000_000_000
 
 
 class ManualClock:
-    """A `cqs.clock.Clock`. Time passes by `advance_ms` and by `sleep`, which returns after one turn of the event loop.
-    The wall clock may also be set, and go back, as a real one can."""
+    """Implements `cqs.clock.Clock` with a time that only the test moves. Time passes by `advance_ms` and by `sleep`,
+    which returns after one turn of the event loop. The wall clock may also be set, and go back, as a real one can."""
 
     def __init__(self, now_ms: int = _START_MS) -> None:
         self._now_ms = now_ms

@@ -16,8 +16,8 @@ from cqs.errors import CacheUnavailable
 
 
 class FakeRedisServer:
-    """A `cqs.cache.redis.script.ScriptRunner`. `restart` begins a new life of the server, with or without its
-    contents."""
+    """Stands in for a Redis server that a test can take down or restart. Implements
+    `cqs.cache.redis.script.ScriptRunner`. `restart` begins a new life of the server, with or without its contents."""
 
     def __init__(self, budget_bytes: int = 1_000_000) -> None:
         self.redis = fakeredis.FakeRedis()
@@ -47,7 +47,7 @@ class FakeRedisServer:
         return "is down" if self.is_down else ""
 
     async def start(self) -> None:
-        """Nothing to connect to."""
+        """Does nothing, since there is nothing to connect to."""
 
     async def close(self) -> None:
         self.redis.close()
@@ -76,7 +76,7 @@ class FakeRedisServer:
         return True
 
     def add_entries(self, count: int) -> None:
-        """They take no memory."""
+        """Does nothing, since entries do not count against this fake's memory."""
 
     async def report(self) -> ServerReport:
         return ServerReport(problems=("is down",) if self.is_down else ())

@@ -11,8 +11,8 @@ from cqs.journal.recorder import Recorder
 
 
 class JournalHere(Journal):
-    """Events take the usual path, as frames, when `flush` or `finish` is called. Raises OSError when the folder can't
-    be written."""
+    """Writes a journal from the test's own process. Events take the usual path, as frames, when `flush` or `finish` is
+    called. Raises OSError when the folder can't be written."""
 
     def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         super().__init__(rules, clock)

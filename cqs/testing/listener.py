@@ -12,8 +12,8 @@ from cqs.topic import Copy, Published, Topic
 
 
 class RecordingListener:
-    """A `cqs.event_listener.EventListener`. `heard` has one entry per event: its name, the queue's name, and the
-    addresses, or the number for events without addresses."""
+    """Records the events that a `cqs.event_listener.EventListener` gets, in order. `heard` has one entry per event: its
+    name, the queue's name, and the addresses, or the number for events without addresses."""
 
     def __init__(self) -> None:
         self.heard: list[tuple[str, str, tuple[int, ...]]] = []
@@ -27,59 +27,59 @@ class RecordingListener:
         """When each `deleted` began."""
 
     def names(self) -> list[str]:
-        """The events' names, in order."""
+        """Returns the events' names, in order."""
         return [name for name, _, _ in self.heard]
 
     def of(self, name: str) -> list[tuple[str, tuple[int, ...]]]:
-        """Queue and addresses of every event of this name, in order."""
+        """Returns the queue and addresses of every event of this name, in order."""
         return [(queue, addresses) for heard, queue, addresses in self.heard if heard == name]
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        self._hear("sent", queue, [message.address for message in messages])
+        self._record("sent", queue, [message.address for message in messages])
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._hear("deduplicated", queue, addresses)
+        self._record("deduplicated", queue, addresses)
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._hear("doubtful", queue, addresses)
+        self._record("doubtful", queue, addresses)
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
-        self._hear("received_from_store" if is_from_store else "received", queue, [one.address for one in received])
+        self._record("received_from_store" if is_from_store else "received", queue, [one.address for one in received])
 
     def received_nothing(self, queue: Queue) -> None:
-        self._hear("received_nothing", queue, [])
+        self._record("received_nothing", queue, [])
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        self._hear("given_back", queue, [one.address for one in received])
+        self._record("given_back", queue, [one.address for one in received])
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        self._hear("deleted", queue, addresses)
+        self._record("deleted", queue, addresses)
         self.begins.append(begun_ms)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        self._hear("hidden", queue, [receipt.address])
+        self._record("hidden", queue, [receipt.address])
         self.hides.append((receipt, until_ms))
 
     def revealed(self, queue: Queue, count: int) -> None:
-        self._hear("revealed", queue, [count])
+        self._record("revealed", queue, [count])
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._hear("expired", queue, addresses)
+        self._record("expired", queue, addresses)
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         self.moves.append((source.name, target.name, tuple(messages)))
-        self._hear("moved", source, [old_address for old_address, _ in messages])
+        self._record("moved", source, [old_address for old_address, _ in messages])
 
     def purged(self, queue: Queue) -> None:
-        self._hear("purged", queue, [])
+        self._record("purged", queue, [])
 
     def queue_deleted(self, queue: Queue) -> None:
-        self._hear("queue_deleted", queue, [])
+        self._record("queue_deleted", queue, [])
 
     def queue_doubtful(self, queue: Queue) -> None:
-        self._hear("queue_doubtful", queue, [queue.generation])
+        self._record("queue_doubtful", queue, [queue.generation])
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self.publishes += published
@@ -87,5 +87,5 @@ class RecordingListener:
     def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
         self.posts.append((publish_id, copy))
 
-    def _hear(self, name: str, queue: Queue, addresses: Sequence[int]) -> None:
+    def _record(self, name: str, queue: Queue, addresses: Sequence[int]) -> None:
         self.heard.append((name, queue.name, tuple(addresses)))

@@ -30,7 +30,8 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def cqs_settings() -> Mapping[str, object]:
-    """The keywords of `cqs_server`'s `Server`. To change them, override this fixture in the top conftest.py."""
+    """Provides the keywords of `cqs_server`'s `Server`. To change them, override this fixture in the top
+    conftest.py."""
     return {}
 
 
@@ -42,8 +43,8 @@ def _cqs_session_server(cqs_settings: Mapping[str, Any]) -> Iterator[Server]:
 
 @pytest.fixture
 def cqs_server(_cqs_session_server: Server, request: pytest.FixtureRequest) -> Iterator[Server]:
-    """An empty server of SQS and SNS: `.url`, `.advance(seconds)`, `.reset()`. During the test, the environment points
-    AWS SDKs to it, and has a region and keys unless it had its own."""
+    """Provides an empty server of SQS and SNS: `.url`, `.advance(seconds)`, `.reset()`. During the test, the
+    environment points AWS SDKs to it, and has a region and keys unless it had its own."""
     server = _cqs_session_server
     server.reset()
     request.node._cqs_server = server
@@ -57,7 +58,7 @@ def cqs_server(_cqs_session_server: Server, request: pytest.FixtureRequest) -> I
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
-    """If a test or one of its fixtures fails, its report shows the server's hints, which SDKs do not."""
+    """Adds the server's hints, which SDKs do not show, to the report of a test or fixture that has failed."""
     server = getattr(item, "_cqs_server", None)
     if server is not None and call.excinfo is not None and call.when != "teardown":
         item.add_report_section(call.when, "hints of cqs_server", "\n".join(server.hints))

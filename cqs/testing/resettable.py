@@ -29,7 +29,7 @@ ADVANCE_S_MAX = 10 * 365 * 86_400
 
 
 def run(loaded: Loaded[Config]) -> int:
-    """Like `cqs.server.run`."""
+    """Runs a resettable server until a signal, and returns the exit code, as `cqs.server.run` does."""
 
     async def serve_until_signal() -> int:
         log_format = loaded.config.logging.log_format
@@ -39,7 +39,7 @@ def run(loaded: Loaded[Config]) -> int:
 
 
 class _ShiftedClock(SystemClock):
-    """The machine's clock, ahead by `shift_ms`."""
+    """Reads the machine's clock, ahead by `shift_ms`."""
 
     shift_ms = 0
 
@@ -52,7 +52,7 @@ class _ShiftedClock(SystemClock):
 
 @dataclass(slots=True)
 class _Instance:
-    """A server from one reset to the next. Implements `cqs.testing.routes.Controls`."""
+    """Holds the state of a server from one reset to the next. Implements `cqs.testing.routes.Controls`."""
 
     stop: Shutdown
     clock: _ShiftedClock = field(default_factory=_ShiftedClock)
@@ -62,7 +62,8 @@ class _Instance:
     is_reset: bool = False
 
     async def reset(self) -> None:
-        """Returning any sooner would let the caller's next request reach the old state:
+        """Stops this server, and waits until it takes no more requests. Returning any sooner would let the caller's
+        next request reach the old state:
 
         client   reset ──────────────────────────────────────► 200 ─ next request ─┐
         old        └ stop accepting ─ close idle connections ──┘ end               ▼
@@ -82,7 +83,8 @@ class _Instance:
 
 
 class ResettableServer:
-    """Takes over the process's logging and signals. Belongs to the event loop in which it is created."""
+    """Runs a server in memory, and replaces it with a new one at each reset. Takes over the process's logging and
+    signals. Belongs to the event loop in which it is created."""
 
     def __init__(self, loaded: Loaded[Config]) -> None:
         """Raises ConfigError."""
@@ -119,12 +121,12 @@ class ResettableServer:
                 stop.requested.clear()
 
     async def reset(self) -> None:
-        """Returns when the new server accepts requests."""
+        """Replaces the server, and returns when the new one accepts requests."""
         await (await self._wait_for_instance()).reset()
         await self._wait_for_instance()
 
     async def advance(self, seconds: float) -> int:
-        """As `Controls.advance`."""
+        """Moves the current server's clock forward, as `Controls.advance` describes."""
         return await (await self._wait_for_instance()).advance(seconds)
 
     def stop(self) -> None:

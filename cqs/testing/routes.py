@@ -23,11 +23,13 @@ _USAGE = 'Give the seconds once, and nothing else: as ?seconds=30 in the URL, or
 
 
 class Controls(Protocol):
+    """Resets a test server and advances its clock, on behalf of the routes."""
+
     async def reset(self) -> None:
-        """Returns when no new request can reach the old state."""
+        """Discards the server's state, and returns when no new request can reach the old state."""
 
     async def advance(self, seconds: float) -> int:
-        """Returns the new time in ms, once what has become due is done. Raises ValueError."""
+        """Moves the clock forward. Returns the new time in ms, once what has become due is done. Raises ValueError."""
 
 
 class _Advance(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -35,7 +37,7 @@ class _Advance(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def build_routes(controls: Controls, *, is_allowed: bool) -> dict[str, web.Application]:
-    """The applications to mount, by path. `is_allowed`: whoever reaches the port may call them."""
+    """Returns the applications to mount, by path. Unless `is_allowed`, they refuse every request."""
 
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -66,7 +68,7 @@ def build_routes(controls: Controls, *, is_allowed: bool) -> dict[str, web.Appli
 
 
 async def _read_seconds(request: web.Request) -> float:
-    """Raises ValueError, HttpError."""
+    """Returns the seconds that the URL or the body gives. Raises ValueError, HttpError."""
     body = await _read_body(request)
     try:
         if not request.query:

@@ -30,7 +30,7 @@ _ERRORS: dict[str, type[Exception]] = {"ConfigError": ConfigError, "ValueError":
 
 
 class Server:
-    """The real server, in memory, on a free loopback port:
+    """Runs the real server, in memory, on a free loopback port:
 
         with Server(region="eu-west-2") as server:
             sqs = boto3.client("sqs", endpoint_url=server.url, ...)
@@ -113,7 +113,8 @@ class Server:
         return self._child
 
     def _call(self, command: str, argument: object = None) -> Any:
-        """Skips the answers to calls that were interrupted, as by a test's timeout."""
+        """Sends the child a command, and returns its result. Skips the answers to calls that were interrupted, as by a
+        test's timeout."""
         child = self._get_child()
         with self._lock:
             number, answered = next(self._numbers), None
@@ -131,8 +132,8 @@ class Server:
 
 
 class _Child:
-    """The process, the socket to it, and its output, in a file without a name. It has a session of its own, so that
-    Ctrl-C in a debugger does not end it."""
+    """Holds the process, the socket to it, and its output, in a file without a name. It has a session of its own, so
+    that Ctrl-C in a debugger does not end it."""
 
     def __init__(self) -> None:
         if sys.platform == "win32":
@@ -164,7 +165,8 @@ class _Child:
         return os.pread(self._output.fileno(), self.measure_log() - start, start).decode(errors="replace")
 
     def close(self) -> None:
-        """`shutdown` reaches the child even if a fork of this process still has the socket."""
+        """Asks the child to stop, and kills it after STOP_S_MAX. `shutdown` reaches the child even if a fork of this
+        process still has the socket."""
         with self._opened:
             try:
                 with contextlib.suppress(OSError, subprocess.TimeoutExpired):

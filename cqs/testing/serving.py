@@ -29,14 +29,14 @@ _DEFAULTS = QUICK_RESET | {"host": "127.0.0.1", "port": 0, "public_url": ""}
 
 
 class _Parent:
-    """The link to the `Server`, which describes the protocol."""
+    """Reads the commands of the `Server` and answers them, as `cqs.testing.server` describes."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
         self._number = 0
 
     async def read(self) -> tuple[str, Any]:
-        """The next command and its argument; "stop" once the parent is gone."""
+        """Returns the next command and its argument; "stop" once the parent is gone."""
         with contextlib.suppress(ConnectionError):
             if line := await self._reader.readline():
                 self._number, command, argument = json.loads(line)
@@ -63,7 +63,7 @@ async def _main(link: socket.socket) -> None:
 
 
 def _load(keywords: Mapping[str, Any]) -> Loaded[Config]:
-    """Raises ConfigError."""
+    """Returns the settings for the keywords of a `Server`. Raises ConfigError."""
     given = {name: value for name, value in keywords.items() if value is not None}
     file = given.pop("config", None)
     known = [one.name for one in settings()] + [f"{one.name}_file" for one in settings() if one.kind.is_secret]
@@ -78,14 +78,14 @@ def _load(keywords: Mapping[str, Any]) -> Loaded[Config]:
 
 async def _serve_until_stopped(parent: _Parent, loaded: Loaded[Config]) -> None:
     server = ResettableServer(loaded)
-    obeying = asyncio.create_task(_obey(parent, server))
+    handling = asyncio.create_task(_handle_commands(parent, server))
     try:
         await server.serve(lambda banner: parent.answer(_build_environ(banner)))
     finally:
-        obeying.cancel()
+        handling.cancel()
 
 
-async def _obey(parent: _Parent, server: ResettableServer) -> None:
+async def _handle_commands(parent: _Parent, server: ResettableServer) -> None:
     try:
         while True:
             command, seconds = await parent.read()
