@@ -29,9 +29,9 @@ def peek_pages(client: Client, url: str, state: str, tenant: str | None = None) 
 
 
 def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportEntry:
-    """What ImportMessages needs to store the message again. One in flight becomes ready: its receiver's handle is of no
-    use in another queue. A job keeps its id if it comes from a pool or is a dead letter. Raises ValueError if a number
-    in its attributes is invalid."""
+    """Returns what ImportMessages needs to store the message again. One in flight becomes ready: its receiver's handle
+    is of no use in another queue. A job keeps its id if it comes from a pool or is a dead letter. Raises ValueError if
+    a number in its attributes is invalid."""
     system, attributes = message.attributes, message.message_attributes
     if _gets_job_id(message, is_pool):
         attributes = attributes | {JOB_ID: MessageAttributeValue(data_type="String", string_value=message.message_id)}
@@ -51,8 +51,8 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportE
 
 
 def to_exported(message: PeekedMessage, *, is_pool: bool) -> PeekedMessage:
-    """The inverse of what `to_import_entry` does for a job: its first id becomes the message's id again, as a dead
-    letter has it. So an export has the attributes that the sender gave, however often the job has been imported."""
+    """Undoes what `to_import_entry` does for a job: its first id becomes the message's id again, as a dead letter has
+    it. So an export has the attributes that the sender gave, however often the job has been imported."""
     attributes = dict(message.message_attributes)
     added = attributes.pop(JOB_ID, None)
     if added is None or added.data_type != "String" or ids.parse(job_id := added.string_value or "") is None:

@@ -38,7 +38,7 @@ VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES = 1, 2
 
 
 class BadLine(CqsError):
-    """A line of an export that can't be imported."""
+    """Raised for a line of an export that can't be imported."""
 
     def __init__(self, number: int, reason: str) -> None:
         super().__init__(f"line {number}: {reason}")
@@ -50,11 +50,14 @@ class _Line(msgspec.Struct, frozen=True, rename="pascal", tag_field="Type"):
 
 
 class Header(_Line, frozen=True, tag="Export"):
+    """Begins an export, and gives the version of its format."""
+
     version: int
 
 
 class QueueLine(_Line, frozen=True, tag="Queue"):
-    """`attributes` are those that can be set, `tenants` the own limits of a pool's tenants."""
+    """Defines one queue of an export. `attributes` are those that can be set, `tenants` the own limits of a pool's
+    tenants."""
 
     name: str
     arn: str
@@ -73,7 +76,8 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
 
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
-    """`endpoint` is a queue's ARN, unless it has a `protocol`. SNS does not tell the attributes of a pending one."""
+    """Defines one subscription of an exported topic. `endpoint` is a queue's ARN, unless it has a `protocol`. SNS does
+    not tell the attributes of a pending one."""
 
     endpoint: str
     attributes: dict[str, str] = {}
@@ -86,7 +90,8 @@ class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class TopicLine(_Line, frozen=True, tag="Topic"):
-    """`attributes`, also a subscription's, are those that can be set."""
+    """Defines one topic of an export, with its subscriptions. `attributes`, also a subscription's, are those that can
+    be set."""
 
     name: str
     arn: str
@@ -96,12 +101,15 @@ class TopicLine(_Line, frozen=True, tag="Topic"):
 
 
 class MessageLine(_Line, frozen=True, tag="Message"):
+    """Holds one exported message, and the name of its queue."""
+
     queue: str
     message: PeekedMessage
 
 
 class CopyLine(_Line, frozen=True, tag="Copy"):
-    """`endpoint` is that of one of the topic's subscriptions, without a password."""
+    """Holds a copy of a published message that a subscription has not delivered. `endpoint` is that of one of the
+    topic's subscriptions, without a password."""
 
     topic: str
     endpoint: str
@@ -109,6 +117,8 @@ class CopyLine(_Line, frozen=True, tag="Copy"):
 
 
 class End(_Line, frozen=True, tag="End", omit_defaults=True):
+    """Ends an export, with the counts and checksums that show whether it is whole."""
+
     queues: int
     messages: int
     topics: int = 0
@@ -134,7 +144,7 @@ _decode = msgspec.json.Decoder(Line).decode
 
 
 def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
-    """The oldest that can hold them."""
+    """Returns the oldest version of the format that can hold these topics and copies."""
     if has_copies:
         return VERSION_WITH_COPIES
     if any(not one.is_queue for topic in topics for one in topic.subscriptions):
@@ -143,7 +153,7 @@ def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
 
 
 def identify(message: PeekedMessage) -> bytes:
-    """What a digest of messages takes from each."""
+    """Returns what a digest of messages takes from each."""
     return f"{message.address} {message.md5_of_body}\n".encode()
 
 
@@ -152,7 +162,7 @@ def encode_line(line: Line) -> bytes:
 
 
 def normalize(text: str | bytes) -> bytes:
-    """What the checksum takes from a line: all its members, however they are spaced, ordered and escaped."""
+    """Returns what the checksum takes from a line: all its members, however they are spaced, ordered and escaped."""
     return json.dumps(json.loads(text), sort_keys=True).encode()
 
 

@@ -39,16 +39,16 @@ from cqs.util.plural import counted
 
 
 class AmbiguousQueue(CqsError):
-    """Two queues have one name, which an export can't tell apart."""
+    """Raised when two queues have one name, which an export can't tell apart."""
 
 
 class Incomplete(CqsError):
-    """An export would lack messages or accounts."""
+    """Raised when an export would lack messages or accounts."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExportPlan:
-    """What an export will hold. `queues` are by URL. `undelivered` has the topic's name and the endpoint of each
+    """Lists what an export will hold. `queues` are by URL. `undelivered` has the topic's name and the endpoint of each
     subscription that holds copies, by its ARN."""
 
     queues: dict[str, QueueLine]
@@ -59,7 +59,8 @@ class ExportPlan:
 
 @dataclass(frozen=True, slots=True)
 class Exporter:
-    """Methods raise CallFailed, and Incomplete unless `may_lack`: then they warn."""
+    """Exports one account of a server: `plan` reads its definitions, and `write` writes them with the messages. Methods
+    raise CallFailed, and Incomplete unless `may_lack`: then they warn."""
 
     client: Client
     warn: Notify
@@ -81,7 +82,8 @@ class Exporter:
         return ExportPlan(described, topics, undelivered, has_messages)
 
     def write(self, plan: ExportPlan, file: BinaryIO, show: Notify) -> End:
-        """Returns the last line, which has the counts. After a CqsError or an OSError, the file lacks that line."""
+        """Writes the planned definitions and their messages to the file. Returns the last line, which has the counts.
+        After a CqsError or an OSError, the file lacks that line."""
         counts: Counter[type] = Counter()
         digest, checksum = sha256(), sha256()
 
@@ -120,7 +122,8 @@ class Exporter:
         return self.client.list_queues()
 
     def _list_messages(self, plan: ExportPlan) -> Iterator[MessageLine | CopyLine]:
-        """Dead-letter queues come after their sources, so a message that moves there meanwhile is in one of them."""
+        """Yields the messages of all queues, and then the undelivered copies. Dead-letter queues come after their
+        sources, so a message that moves there meanwhile is in one of them."""
         attributes = (queue.attributes.get("RedrivePolicy", "{}") for queue in plan.queues.values())
         dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
         for url, queue in sorted(plan.queues.items(), key=lambda item: item[1].arn in dead):
@@ -138,7 +141,7 @@ class Exporter:
             except CallFailed as error:
                 if not error.is_unknown_action:
                     raise
-            told = self.client.call("PeekKeptCopies", SubscriptionArn=subscription.arn, MaxResults=0)
+            answer = self.client.call("PeekKeptCopies", SubscriptionArn=subscription.arn, MaxResults=0)
         except CallFailed as error:
             if error.status == HTTPStatus.FORBIDDEN:
                 self.warn(f"{where}: its undelivered copies are not exported: {error}")
@@ -146,7 +149,7 @@ class Exporter:
                 raise
             return False
         is_webhook = subscription.protocol in WEBHOOK_PROTOCOLS
-        if told["Kept"] or (is_webhook and told["Problem"]):
+        if answer["Kept"] or (is_webhook and answer["Problem"]):
             lister.lack(f"this older server can't export undelivered copies; see `cqs topic kept {topic.name}`")
         elif is_webhook:
             self.warn(f"{where}: this older server can't tell whether copies wait for it, and exports none")
@@ -163,7 +166,8 @@ class Exporter:
 
 @contextmanager
 def _explaining_other_servers() -> Iterator[None]:
-    """Around the calls that read messages, which each kind of server refuses in its own way."""
+    """Adds advice to the error of a server that can't list messages. Each kind of server refuses that in its own
+    way."""
     try:
         yield
     except CallFailed as error:
@@ -189,7 +193,8 @@ def _describe_topics(client: Client, warn: Notify, *, has_passwords: bool) -> li
 
 
 def _keep_importable(topic: TopicLine, warn: Notify) -> TopicLine:
-    """Keeps e-mail addresses, which are never confirmed. Warns of each subscriber that an import will not subscribe."""
+    """Returns the topic without the subscriptions that CQS can't take. Keeps e-mail addresses, which are never
+    confirmed. Warns of each subscriber that an import will not subscribe."""
     subscriptions = []
     for one in topic.subscriptions:
         if not (one.is_queue or one.protocol in (*WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS)):
@@ -206,7 +211,7 @@ def _keep_importable(topic: TopicLine, warn: Notify) -> TopicLine:
 
 
 def _describe_all(client: Client, urls: Sequence[str]) -> dict[str, QueueLine]:
-    """By URL; a queue that is named twice comes once."""
+    """Reads the queues' definitions, and returns them by URL; a queue that is named twice comes once."""
     by_name: dict[str, tuple[str, QueueLine]] = {}
     for url in urls:
         queue = _describe(client, url)

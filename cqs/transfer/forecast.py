@@ -22,7 +22,7 @@ from cqs.util.plural import counted
 
 
 class Rules(Protocol):
-    """What a server asks of a new definition. The checks raise CqsError."""
+    """Checks a new queue, topic or subscription as a server would. The checks raise CqsError."""
 
     def check_queue(self, line: QueueLine, dead_letter_queue: str) -> None: ...
     def list_unknown_attributes(self, line: QueueLine) -> Collection[str]: ...
@@ -32,7 +32,8 @@ class Rules(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """`predict` is told what only a dry run has to say, since an import says it itself. Methods raise CallFailed."""
+    """Predicts which queues, topics and subscriptions the target of a migration would refuse. `predict` is told what
+    only a dry run has to say, since an import says it itself. Methods raise CallFailed."""
 
     client: Client
     rules: Rules
@@ -40,7 +41,8 @@ class Forecast:
     predict: Notify
 
     def find_refused_queues(self, lines: Sequence[QueueLine]) -> dict[str, str]:
-        """The reasons, by name. One that exists is not changed, and so not refused."""
+        """Returns the reason for each queue that would be refused, by its name. One that exists is not changed, and so
+        not refused."""
         existing = {line.name: found for line in lines if (found := self._find_finished(line))}
         arns, reasons, dead_of = {line.arn for line in lines}, {}, {}
         for line in lines:
@@ -62,7 +64,8 @@ class Forecast:
         return add_dependents(reasons, dead_of)
 
     def sort_topics(self, lines: Sequence[TopicLine]) -> tuple[list[TopicLine], dict[str, str]]:
-        """Those that are taken, without the subscriptions that are not; and the reasons of the others, by name."""
+        """Returns the topics that would be accepted, without their refused subscriptions, and by name the reasons for
+        refusing the others."""
         try:
             existing = list_topics(self.client) if lines else {}
         except CallFailed as error:
@@ -106,8 +109,8 @@ class Forecast:
 
 
 def add_dependents(reasons: Mapping[str, str], dead_of: Mapping[str, str]) -> dict[str, str]:
-    """With the queues whose dead-letter queue is refused. They would be created without their RedrivePolicy, which no
-    repeat adds."""
+    """Returns the refusals, extended by the queues whose dead-letter queue is refused. They would be created without
+    their RedrivePolicy, which no repeat adds."""
     found = dict(reasons)
     while more := [name for name, dead in dead_of.items() if dead in found and name not in found]:
         found |= {name: f"its dead-letter queue {dead_of[name]} is left out" for name in more}

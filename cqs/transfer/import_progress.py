@@ -22,7 +22,7 @@ NODES_TRIED = 50
 
 
 class OtherInput(CqsError):
-    """The server's checkpoint was not made from these messages."""
+    """Raised when the server's checkpoint was not made from these messages."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -32,7 +32,8 @@ class OtherInput(CqsError):
 
 
 class Progress:
-    """Of the messages for one queue or subscription, which `members` names. Methods raise CallFailed."""
+    """Keeps the checkpoint of an import into one queue or subscription, which `members` names. Methods raise
+    CallFailed."""
 
     def __init__(self, client: Client, members: Mapping[str, Any], source: str, *, is_restart: bool) -> None:
         self.members = members
@@ -53,7 +54,7 @@ class Progress:
 
     @property
     def checkpoint(self) -> str:
-        """After the last message that was added."""
+        """The count and the digest of the messages that were added so far."""
         return f"{self._count} {self._digest.hexdigest()}"
 
     def add(self, message: PeekedMessage) -> bool:

@@ -27,13 +27,15 @@ _ARN = re.compile(r"arn:[a-z-]+:(?P<service>sqs|sns):(?P<region>[\w*?-]*):(?P<ac
 
 
 class HasArn(Protocol):
+    """Stands for an imported queue or topic where only its new ARN is needed."""
+
     @property
     def arn(self) -> str: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A queue of the export, with its URL and attributes on the server."""
+    """Pairs a queue of the export with its URL and attributes on the server."""
 
     number: int
     line: QueueLine
@@ -48,8 +50,8 @@ class Target:
 
 
 def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) -> dict[str, Target]:
-    """Takes the queues by their line numbers and returns them by name. One that exists is not changed; a warning says
-    how it differs. Raises BadLine."""
+    """Creates the queues that the server lacks. Takes the queues by their line numbers and returns them by name. One
+    that exists is not changed; a warning says how it differs. Raises BadLine."""
     targets: dict[str, Target] = {}
     for number, line in lines.items():
         with blaming(number):
@@ -73,12 +75,12 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
 
 
 def mark_unfinished(tags: Mapping[str, str], *, has_more_steps: bool) -> dict[str, str]:
-    """The tags to create a queue or topic with. One that has all the tags it may have goes without the mark."""
+    """Returns the tags to create a queue or topic with. One that has all the tags it may have goes without the mark."""
     return {**tags, UNFINISHED: "unfinished"} if has_more_steps and len(tags) < TAGS_MAX else dict(tags)
 
 
 def find_dead_letter_arn(redrive_policy: str) -> str:
-    """Empty if it names none."""
+    """Returns the ARN that a redrive policy names, or an empty string."""
     return found[0] if (found := _ARN.search(redrive_policy)) else ""
 
 
@@ -120,7 +122,8 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
 
 
 def _link(client: Client, target: Target, name: str, text: str, warn: Notify) -> None:
-    """A dead-letter queue may have been deleted, or left out of the export."""
+    """Sets an attribute that names other queues. It only warns of a missing dead-letter queue, which may have been
+    deleted, or left out of the export."""
     dead = find_dead_letter_arn(text) if name == "RedrivePolicy" else ""
     if dead and client.find_queue(dead) is None:
         warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead.rpartition(':')[2]}")
@@ -146,7 +149,8 @@ def warn_of_differences(client: Client, target: Target, targets: Mapping[str, Ta
 
 
 def _normalize(value: str) -> object:
-    """Servers differ in how they lay out JSON, and in whether they quote its numbers."""
+    """Returns an attribute's value in a form that can be compared. Servers differ in how they lay out JSON, and in
+    whether they quote its numbers."""
     try:
         return json.loads(value, parse_int=str)
     except (ValueError, RecursionError):
@@ -155,6 +159,7 @@ def _normalize(value: str) -> object:
 
 @contextmanager
 def blaming(number: int) -> Iterator[None]:
+    """Turns a CqsError of the block into a BadLine with this line number."""
     try:
         yield
     except BadLine:

@@ -37,7 +37,7 @@ _SOURCE_ACCOUNTS = re.compile(r'"aws:Source(?:Owner|Account)"\s*:\s*(?:\[[^\]]*|
 
 @dataclass(frozen=True, slots=True)
 class TopicTarget:
-    """A topic of the export, with its ARN on the server."""
+    """Pairs a topic of the export with its ARN on the server."""
 
     number: int
     line: TopicLine
@@ -46,8 +46,8 @@ class TopicTarget:
 
 
 def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) -> dict[str, TopicTarget]:
-    """Takes the topics by their line numbers and returns them by name; none, with a warning, on a server without
-    topics. One that exists is not changed. Raises BadLine."""
+    """Creates the topics that the server lacks. Takes the topics by their line numbers and returns them by name; none,
+    with a warning, on a server without topics. One that exists is not changed. Raises BadLine."""
     if not lines:
         return {}
     with blaming(min(lines)):
@@ -78,7 +78,7 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
 
 
 def translate_queue(queue: QueueLine, topics: Mapping[str, TopicTarget]) -> QueueLine:
-    """The queue, with a policy that names the imported topics and their account."""
+    """Returns the queue, with a policy that names the imported topics and their account."""
     if not topics or "Policy" not in queue.attributes:
         return queue
     first = next(iter(topics.values()))
@@ -123,8 +123,8 @@ def warn_of_refusals(
 
 
 def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues: Mapping[str, Target]) -> str:
-    """The ARN of the subscription that stands for this one of the export; "" if there is none. Only Subscribe tells
-    that of a pending webhook, which is thus asked to confirm once more. Raises CallFailed."""
+    """Returns the ARN of the subscription that stands for this one of the export, or an empty string if there is none.
+    Only Subscribe tells that of a pending webhook, which is thus asked to confirm once more. Raises CallFailed."""
     for one in (one for one in topic.line.subscriptions if mask_password(one.endpoint) == endpoint):
         wanted = _identify(replace(one, endpoint=rewrite_arns(one.endpoint, "sqs", topic.line.arn, topic.arn, queues)))
         for listed in list_subscriptions(client, topic.arn):
@@ -138,7 +138,8 @@ def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues:
 
 
 def drop_unknown_members(line: TopicLine, warn: Notify) -> TopicLine:
-    """Version 0.3.0 stored and exported members of these two policies that had no effect, and are refused today."""
+    """Returns the topic without unknown members in its DeliveryPolicy and its subscriptions' RedrivePolicy. Version
+    0.3.0 stored and exported members of these two policies that had no effect, and are refused today."""
 
     def keep(attributes: dict[str, str], name: str, member: str) -> dict[str, str]:
         try:
@@ -161,7 +162,8 @@ def drop_unknown_members(line: TopicLine, warn: Notify) -> TopicLine:
 def _subscribe_missing(
     client: Client, topic: TopicTarget, found: TopicLine, queues: Mapping[str, Target], warn: Notify
 ) -> list[str]:
-    """Names the subscriptions that exist with other attributes."""
+    """Creates the subscriptions that the topic lacks, and returns the names of those that exist with other
+    attributes."""
 
     def translate(text: str) -> str:
         return rewrite_arns(text, "sqs", topic.line.arn, topic.arn, queues)
@@ -182,7 +184,8 @@ def _subscribe_missing(
 
 
 def _subscribe(client: Client, topic: TopicTarget, wanted: SubscriptionEntry, warn: Notify) -> None:
-    """Warns if the caller may not subscribe a queue, and of any lasting refusal of another subscriber."""
+    """Creates one subscription. Warns if the caller may not subscribe a queue, and of any lasting refusal of another
+    subscriber."""
     shown, protocol = mask_password(wanted.endpoint), wanted.protocol or SQS
     lacking = f"topic {topic.line.name} gets no subscription of {shown}"
     if is_masked(wanted.endpoint):
@@ -202,7 +205,8 @@ def _subscribe(client: Client, topic: TopicTarget, wanted: SubscriptionEntry, wa
 
 
 def _translate_policy(topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
-    """SNS's default statement allows everything to the SourceOwner, which must not stay the old account."""
+    """Returns the topic's policy, rewritten for the new account. SNS's default statement allows everything to the
+    SourceOwner, which must not stay the old account."""
     return _rewrite_policy(topic.line.attributes.get("Policy", ""), topic, topics)
 
 
@@ -216,7 +220,8 @@ def _rewrite_policy(policy: str, topic: TopicTarget, topics: Mapping[str, TopicT
 
 
 def _identify(subscription: SubscriptionEntry) -> tuple[str, str]:
-    """A queue is the same in any region, and a webhook with any password."""
+    """Returns the key by which subscriptions are compared. A queue is the same in any region, and a webhook with any
+    password."""
     if subscription.is_queue:
         return SQS, subscription.endpoint.split(":", 4)[-1]
     return str(subscription.protocol), mask_password(subscription.endpoint)

@@ -42,7 +42,7 @@ def create_definitions(
 
 
 class _Waiting(NamedTuple):
-    """A message that is not sent yet, with its line's number and the checkpoint after it."""
+    """Holds a message that is not sent yet, with its line's number and the checkpoint after it."""
 
     number: int
     entry: ImportEntry
@@ -140,7 +140,8 @@ class Importer:
         self._batch_bytes += size
 
     def _find_progress(self, line: MessageLine | CopyLine) -> Progress | None:
-        """None for a skipped copy whose subscription does not exist."""
+        """Returns the progress of the line's queue or subscription, or None for a skipped copy whose subscription does
+        not exist."""
         key = (line.queue,) if isinstance(line, MessageLine) else (line.topic, line.endpoint)
         if key in self._progresses:
             return self._progresses[key]

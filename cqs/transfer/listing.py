@@ -24,15 +24,16 @@ _COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible",
 
 @dataclass(frozen=True, slots=True)
 class Lister:
-    """`lack` is told why messages may be missing, and may raise. With `is_local`, no other data centre is asked.
-    Methods raise CallFailed."""
+    """Reads all stored messages of a queue or subscription, without receiving them. `lack` is told why messages may be
+    missing, and may raise. With `is_local`, no other data centre is asked. Methods raise CallFailed."""
 
     client: Client
     lack: Notify
     is_local: bool = False
 
     def list_stored(self, **source: Any) -> Iterator[PeekedMessage]:
-        """By ExportMessages, whose members `source` has. Each message that stays there throughout comes once."""
+        """Yields the messages from all pages of ExportMessages, called with the members in `source`. Each message that
+        stays there throughout comes once."""
         token = None
         while token != "":
             answer = self.client.call("ExportMessages", **source, LocalOnly=self.is_local, NextToken=token)
@@ -77,8 +78,9 @@ class Lister:
                 yield from page
 
     def _check_peeked(self, url: str, spool: sqlite3.Connection) -> None:
-        """CQS 0.3.0 lists one state at a time. Messages that are found both before and after a count were there during
-        it. So if they are as many as it says, none that stayed in the queue is missing."""
+        """Tells `lack` if peeking may have missed messages. CQS 0.3.0 lists one state at a time. Messages that are
+        found both before and after a count were there during it. So if they are as many as it says, none that stayed in
+        the queue is missing."""
         attributes = self.client.get_queue_attributes(url)
         count = sum(int(attributes[name]) for name in _COUNTS)
         again = ((one.address,) for one in self._peek_states(url))

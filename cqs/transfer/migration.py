@@ -48,11 +48,11 @@ _COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible",
 
 
 class SameQueue(CqsError):
-    """Messages would go round for ever."""
+    """Raised when a queue is both source and target, so that its messages would go round for ever."""
 
 
 class Counts(NamedTuple):
-    """The messages of a queue, as its server estimates them."""
+    """Counts the messages of a queue, as its server estimates them."""
 
     visible: int = 0
     in_flight: int = 0
@@ -61,7 +61,8 @@ class Counts(NamedTuple):
 
 @dataclass(eq=False)
 class QueueMove:
-    """The state of one queue. `url` is the source's, `refused` has the ids of messages that the target won't take."""
+    """Tracks the migration of one queue. `url` is the source's, `refused` has the ids of messages that the target won't
+    take."""
 
     url: str
     line: QueueLine
@@ -81,8 +82,9 @@ class QueueMove:
 
 
 class Migration:
-    """Methods raise CqsError. `hide_s` is the visibility timeout of a batch under way. `left_out` names the
-    queues and topics whose definitions the target does not take; the others move all the same."""
+    """Empties one server's queues into another's, in the steps `plan`, `prepare` and `run`. Methods raise CqsError.
+    `hide_s` is the visibility timeout of a batch under way. `left_out` names the queues and topics whose definitions
+    the target does not take; the others move all the same."""
 
     def __init__(self, source: Client, target: Client, warn: Notify, hide_s: int) -> None:
         self.queues: list[QueueMove] = []
@@ -160,7 +162,8 @@ class Migration:
                 self._stopping.set()
 
     def _create_definitions(self, warn: Notify) -> bool:
-        """False if the target refuses one for a reason of its own, such as a permission. It is then left out."""
+        """Creates the queues and topics at the target. Returns False if it refuses one for a reason of its own, such as
+        a permission. It is then left out."""
         queues = dict(enumerate(one.line for one in self.queues if not one.is_stopped))
         topics = dict(enumerate(self.topics, len(queues)))
         try:
@@ -181,7 +184,7 @@ class Migration:
         return True
 
     def _leave_out(self, queues: Mapping[str, str], topics: Mapping[str, str]) -> None:
-        """Takes the reasons by name."""
+        """Drops queues and topics from the migration, with a warning for each. Takes the reasons by name."""
         for word, reasons in (("queue", queues), ("topic", topics)):
             for name, reason in reasons.items():
                 self._warn(f"{word} {name} is refused, and left out: {reason}")
@@ -191,7 +194,8 @@ class Migration:
         self.topics = [topic for topic in self.topics if topic.name not in topics]
 
     def _warn_of_copies(self, topics: Sequence[TopicLine]) -> None:
-        """Only a CQS keeps what a subscription could not deliver. Other servers refuse the first call."""
+        """Warns of undelivered copies, which stay at the source. Only a CQS keeps what a subscription could not
+        deliver. Other servers refuse the first call."""
         lister = Lister(self._source, lambda _: None, is_local=True)
         with suppress(CallFailed):
             for topic in topics:
@@ -200,7 +204,8 @@ class Migration:
                         self._warn(f"topic {topic.name}: undelivered copies for {endpoint} stay; `cqs export` has them")
 
     def _predict_takes_messages(self) -> None:
-        """A call that names no queue is refused in any case, but as unknown only by a server that lacks the action."""
+        """Warns if the target lacks ImportMessages. A call that names no queue is refused in any case, but as unknown
+        only by a server that lacks the action."""
         try:
             self._target.call("ImportMessages", Entries=[])
         except CallFailed as error:
@@ -219,7 +224,8 @@ class Migration:
             wanted += urls
 
     def _check_takes_messages(self, target: Target) -> None:
-        """A call without entries is refused as invalid only after the permissions are checked."""
+        """Raises CallFailed unless the caller may import into this queue. A call without entries is refused as invalid
+        only after the permissions are checked."""
         with _naming(f"the target, {target.line.name}"):
             try:
                 self._target.call("ImportMessages", QueueUrl=target.url, Entries=[])
@@ -230,7 +236,8 @@ class Migration:
                     raise
 
     def _check_distinct(self, queue: QueueMove, target: Target) -> None:
-        """One server may have many addresses, and two may have made a queue in the same second. A tag tells."""
+        """Raises SameQueue if a tag that is set at the target appears at the source. Nothing less is proof: one server
+        may have many addresses, and two may have made a queue in the same second."""
         with _naming("the source"):
             created = self._source.get_queue_attributes(queue.url).get("CreatedTimestamp")
         if (queue.line.arn, created) != (target.arn, target.attributes["CreatedTimestamp"]):
@@ -281,7 +288,8 @@ class Migration:
             raise CqsError(f"the source, {queue.line.name}: its messages can't be read: {error}") from error
 
     def _store(self, queue: QueueMove, messages: Sequence[Message]) -> list[Message]:
-        """Returns those that the target has stored. A refusal stops a FIFO queue, so that nothing overtakes."""
+        """Imports the messages, and returns those that the target has stored. A refusal stops a FIFO queue, so that
+        nothing overtakes."""
         target = self._targets[queue.line.name]
         entries = [self._to_entry(message, target) for message in messages]
         stored: list[Message] = []
@@ -299,7 +307,8 @@ class Migration:
         return stored
 
     def _to_entry(self, message: Message, target: Target) -> ImportEntry:
-        """The migration's own receive is not part of the message's past."""
+        """Converts a received message into an entry of ImportMessages. The migration's own receive is not part of the
+        message's past."""
         system = dict(message.attributes)
         if (earlier := int(system.pop("ApproximateReceiveCount", 1)) - 1) > 0:
             system["ApproximateReceiveCount"] = str(earlier)
@@ -320,7 +329,8 @@ class Migration:
         return to_import_entry(peeked, is_pool=target.line.is_pool)
 
     def _import(self, target: Target, entries: Sequence[ImportEntry]) -> ImportMessagesResult:
-        """A call in doubt is repeated here, since another receive would count towards the source's redrive limit."""
+        """Calls ImportMessages at the target. A call in doubt is repeated here, since another receive would count
+        towards the source's redrive limit."""
         attempts_left = _IMPORT_ATTEMPTS
         with _naming(f"the target, {target.line.name}"):
             while True:
@@ -334,7 +344,8 @@ class Migration:
                     self._warn(f"{target.line.name}: {counted(len(entries), 'message')} may arrive twice: {error}")
 
     def _delete(self, queue: QueueMove, messages: Sequence[Message]) -> None:
-        """A failure stops the queue, whose messages would otherwise be copied again and again."""
+        """Deletes copied messages at the source. A failure stops the queue, whose messages would otherwise be copied
+        again and again."""
         if not messages:
             return
         with self._counting:
@@ -354,7 +365,7 @@ def _is_fifo(queue: QueueMove) -> bool:
 
 
 def _count_turns(queue: QueueMove) -> int:
-    """How many threads move the queue in the next round."""
+    """Returns how many threads move the queue in the next round."""
     return 1 if _is_fifo(queue) else min(THREADS, 1 + queue.left.visible // (TURN_BATCHES * BATCH_ENTRIES_MAX))
 
 
@@ -363,7 +374,7 @@ def _read_redrive(line: QueueLine) -> dict[str, object]:
 
 
 def _take_fitting(entries: Sequence[ImportEntry]) -> Sequence[ImportEntry]:
-    """As many of the first as fit into one call; at least one."""
+    """Returns as many of the first entries as fit into one call, and at least one."""
     size = 0
     for index, entry in enumerate(entries):
         size += len(msgspec.json.encode(entry))

@@ -23,14 +23,15 @@ def list_all(client: Client, what: Literal["Tenants", "Zones"], url: str, **filt
 
 
 def find_tenant(client: Client, url: str, tenant: str) -> dict[str, Any]:
-    """Its entry in ListTenants; empty if it has neither messages nor own limits. Raises CallFailed."""
+    """Returns the tenant's entry in ListTenants, which is empty if it has neither messages nor own limits. Raises
+    CallFailed."""
     first = next(list_all(client, "Tenants", url, Prefix=tenant), {})
     return first if first.get("Tenant") == tenant else {}
 
 
 def read_own_limits(client: Client, url: str) -> dict[str, OwnLimits]:
-    """By tenant, of those that have any; none if the queue is no pool, or the server has no pools. Raises
-    CallFailed."""
+    """Returns the own limits of each tenant that has any. There are none if the queue is no pool, or the server has no
+    pools. Raises CallFailed."""
     try:
         tenants = list_all(client, "Tenants", url, LimitsOnly=True)
         return {one["Tenant"]: one["OwnLimits"] for one in tenants if one.get("OwnLimits")}

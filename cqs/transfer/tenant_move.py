@@ -38,12 +38,12 @@ _SAME_POOL = "--to names the pool that the tenant is in"
 
 
 class SamePool(CqsError):
-    """The target of a move is its source."""
+    """Raised when the target of a move is its source."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A pool and the client of its server."""
+    """Calls the pool at one end of a move, through the client of its server."""
 
     client: Client
     url: str
@@ -56,14 +56,14 @@ class Place:
         return tags.get(key)
 
     def identify(self) -> tuple[str, str, str]:
-        """Account, name and time of creation, which pools of different servers may share."""
+        """Returns the pool's account, name and time of creation, which pools of different servers may share."""
         found = self.call("GetQueueAttributes", AttributeNames=["QueueArn", "CreatedTimestamp"])["Attributes"]
         *_, account, name = found["QueueArn"].split(":")
         return account, name, found["CreatedTimestamp"]
 
 
 class Move:
-    """One run of a move."""
+    """Moves one tenant from the source pool to the target, or continues a move that was interrupted."""
 
     def __init__(self, source: Place, target: Place, tenant: str, show: Notify) -> None:
         self.moved = 0
@@ -83,13 +83,13 @@ class Move:
             raise SamePool(_SAME_POOL)
 
     def is_tenant_known(self) -> bool:
-        """Whether either pool has messages or limits of the tenant, or a move of it was begun."""
+        """Returns whether either pool has messages or limits of the tenant, or a move of it was begun."""
         if any(find_tenant(one.client, one.url, self._tenant) for one in (self._source, self._target)):
             return True
         return self._source.read_tag(self._note) is not None or self._is_any_stored()
 
     def list_risks(self) -> list[str]:
-        """Where the target keeps messages less well than the source."""
+        """Returns warnings of where the target keeps messages less well than the source."""
         ours, theirs = (
             place.call("GetQueueAttributes", AttributeNames=["All"])["Attributes"]
             for place in (self._source, self._target)
@@ -102,7 +102,7 @@ class Move:
         return risks
 
     def run(self) -> None:
-        """Returns once the tenant was empty at the source. Raises CqsError."""
+        """Pauses the tenant, and moves its limits and messages until it is empty at the source. Raises CqsError."""
         if own := self._pause():
             with naming_target():
                 write_own_limits(self._target.client, self._target.url, self._tenant, own)
@@ -120,8 +120,8 @@ class Move:
         self._source.call("UntagQueue", TagKeys=[self._note])
 
     def _is_any_stored(self) -> bool:
-        """Whether the source's store has a message of the tenant, which its cache may not show. Raises CqsError for one
-        that can't be moved."""
+        """Returns whether the source's store has a message of the tenant, which its cache may not show. Raises CqsError
+        for one that can't be moved."""
 
         def refuse(reason: str) -> None:
             raise CqsError(f"{reason} at the source")
@@ -139,8 +139,8 @@ class Move:
         return False
 
     def _is_tag_shared(self) -> bool:
-        """Whether a tag that is set at the source appears at the target. That may be another node of the same cluster,
-        which reads the queue again when it changes its tags."""
+        """Returns whether a tag that is set at the source appears at the target. That may be another node of the same
+        cluster, which reads the queue again when it changes its tags."""
         keys, value = [f"{self._note}:source", f"{self._note}:target"], secrets.token_hex(8)
         self._source.call("TagQueue", Tags={keys[0]: value})
         self._target.call("TagQueue", Tags={keys[1]: value})
@@ -150,7 +150,8 @@ class Move:
         return is_shared
 
     def _pause(self) -> OwnLimits:
-        """Returns the tenant's own limits without the pause that this or an earlier run has set."""
+        """Pauses the tenant at the source. Returns the tenant's own limits without the pause that this or an earlier
+        run has set."""
         own: OwnLimits = find_tenant(self._source.client, self._source.url, self._tenant).get("OwnLimits", {})
         if not own.get("Paused"):
             self._source.call("TagQueue", Tags={self._note: self._tenant})
@@ -160,7 +161,7 @@ class Move:
         return own
 
     def _move_waiting(self) -> bool:
-        """One pass over the messages that are not in flight. Returns whether it found any."""
+        """Makes one pass over the messages that are not in flight. Returns whether it found any."""
         before = self.moved
         for state in ("ready", "delayed"):
             for page in peek_pages(self._source.client, self._source.url, state, self._tenant):

@@ -21,7 +21,7 @@ _READ_ONLY = (
 
 
 class Listed(NamedTuple):
-    """A subscription as SNS lists it: `endpoint` has no password, and `arn` is "" while it is pending."""
+    """Describes a subscription as SNS lists it: `endpoint` has no password, and `arn` is "" while it is pending."""
 
     endpoint: str
     protocol: str
@@ -29,19 +29,19 @@ class Listed(NamedTuple):
 
 
 def list_topics(client: Client) -> dict[str, str]:
-    """The ARNs of the caller's topics, by name, sorted."""
+    """Returns the ARNs of the caller's topics, by name, sorted."""
     arns = [one["TopicArn"] for one in _list_all(client, "ListTopics", "Topics")]
     return dict(sorted((arn.rpartition(":")[2], arn) for arn in arns))
 
 
 def is_without_topics(error: CallFailed) -> bool:
-    """Whether a failure of `list_topics` will last. Servers without SNS refuse it in many ways: as an unknown action or
-    version, or for the service in its signature."""
+    """Returns whether a failure of `list_topics` will last. Servers without SNS refuse it in many ways: as an unknown
+    action or version, or for the service in its signature."""
     return error.status == _NOT_IMPLEMENTED or (error.status != 0 and not error.is_transient)
 
 
 def find_topic(client: Client, topic: str) -> str:
-    """The ARN of the topic with this name; an ARN is returned unchanged."""
+    """Returns the ARN of the topic with this name; an ARN is returned unchanged."""
     arn = topic if topic.startswith("arn:") else list_topics(client).get(topic)
     if arn is None:
         hint = "`cqs topic ls` lists the topics, `cqs topic create` creates one"
@@ -50,7 +50,7 @@ def find_topic(client: Client, topic: str) -> str:
 
 
 def list_subscriptions(client: Client, arn: str) -> list[Listed]:
-    """Those of a topic, sorted. Other servers have more protocols than CQS."""
+    """Returns the subscriptions of a topic, sorted. Other servers have more protocols than CQS."""
     found = []
     for one in _list_all(client, "ListSubscriptionsByTopic", "Subscriptions", TopicArn=arn):
         own = one["SubscriptionArn"] if one["SubscriptionArn"].startswith("arn:") else ""
@@ -63,8 +63,8 @@ def read_tags(client: Client, arn: str) -> dict[str, str]:
 
 
 def describe_topic(client: Client, arn: str, *, has_passwords: bool = False) -> TopicLine:
-    """One call for each subscription; one that ends meanwhile is left out. With `has_passwords`, URLs have those that
-    the server tells the caller."""
+    """Reads a topic's attributes, tags and subscriptions. Each subscription takes a call, and one that ends meanwhile
+    is left out. With `has_passwords`, URLs have those that the server tells the caller."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
     tags = read_tags(client, arn)
     subscriptions = []
@@ -84,7 +84,7 @@ def describe_topic(client: Client, arn: str, *, has_passwords: bool = False) -> 
 
 
 def create_topic(client: Client, name: str, attributes: Mapping[str, str], tags: Mapping[str, str]) -> str:
-    """Returns its ARN. A name that ends in .fifo makes a FIFO topic."""
+    """Creates a topic, and returns its ARN. A name that ends in .fifo makes a FIFO topic."""
     given = {**infer_attributes(name), **attributes}
     listed = [{"Key": key, "Value": value} for key, value in tags.items()]
     try:

@@ -53,7 +53,8 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
 
 
 def _find_change(message: PeekedMessage) -> str:
-    """Exports of CQS 0.3.0 have no checksum of attributes."""
+    """Returns the part of the message whose checksum is wrong, or an empty string. Exports of CQS 0.3.0 have no
+    checksum of attributes."""
     if digests.raw_of_body(message.body).hex() != message.md5_of_body:
         return "body"
     is_same = not message.md5_of_message_attributes or message.md5_of_message_attributes == digest_attributes(message)
