@@ -12,7 +12,7 @@ MASTER_KEY_FILE = "master.key"
 
 
 def resolve_data_dir(storage: Storage) -> Path:
-    """Raises ConfigError if it is in a home and this user has none."""
+    """Returns the absolute path of the data folder. Raises ConfigError if it is in a home and this user has none."""
     try:
         return with_home(storage.data_dir).absolute()
     except ValueError as error:

@@ -33,7 +33,8 @@ _DURATIONS = {
 
 
 def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """Our table, and warnings of what is not taken over. Raises ValueError; UnreadableText for an included file."""
+    """Returns ElasticMQ's file as the content of a TOML file, and warnings of what is not taken over. Raises
+    ValueError; UnreadableText for an included file."""
     ignored: list[str] = []
     root = Section(_parse(text, path, environ, ignored))
     rest, aws = root.section("rest-sqs"), root.section("aws")
@@ -55,7 +56,8 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
 
 
 def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]) -> dict[str, object]:
-    """Includes only files; the parser has no access to the network. Adds the other includes to `ignored`."""
+    """Parses HOCON into plain values. Includes only files; the parser has no access to the network. Adds the other
+    includes to `ignored`."""
 
     def drop_include(match: re.Match[str]) -> str:
         if match["resource"] not in _OWN_DEFAULTS:
@@ -81,7 +83,7 @@ def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]
 
 
 def _as_written(value: hocon.HoconValue | None) -> object:
-    """With scalars as text, so that an account keeps its leading zeros."""
+    """Converts a value to plain data with scalars as text, so that an account keeps its leading zeros."""
     if isinstance(value, hocon.HoconObject):
         return {key: _as_written(field) for key, field in value.fields.items()}
     if isinstance(value, hocon.HoconArray):
@@ -117,8 +119,8 @@ def _translate_queue(name: str, queue: Section, ignored: list[str]) -> dict[str,
 
 
 def _convert(section: Section, key: str, kind: str) -> str:
-    """Takes a duration, size or switch of HOCON and writes it as SQS does; "" if it is absent. Like ElasticMQ, drops
-    fractions of a second."""
+    """Takes a duration, size or switch of HOCON and writes it as SQS does, or an empty string if it is absent. Like
+    ElasticMQ, drops fractions of a second."""
     written = section.text(key)
     if not written:
         return ""

@@ -22,8 +22,8 @@ _TEMPLATE = re.compile(r"""(^[ \t]*|[{,]\s*)["']?(Resources|AWSTemplateFormatVer
 def read_file(
     path: str, environ: Mapping[str, str], get_setting: Callable[[str], Any]
 ) -> tuple[dict[str, Any], list[str]]:
-    """The settings and tables, as our TOML has them, and warnings of what is not taken over. `get_setting` returns a
-    setting's value without this file. Raises ConfigError."""
+    """Returns the settings and tables, as our TOML has them, and warnings of what is not taken over. `get_setting`
+    returns a setting's value without this file. Raises ConfigError."""
     text = read_config_text(path)
     if _is_template(path, text):
         return _read_template(path, text, get_setting)
@@ -67,7 +67,7 @@ def _read_template(path: str, text: str, get_setting: Callable[[str], Any]) -> t
 
 
 def read_config_text(path: str) -> str:
-    """Raises ConfigError."""
+    """Returns the text of a configuration file, with its line ends normalized. Raises ConfigError."""
     try:
         return normalize_line_ends(read_text(with_home(path)))
     except UnreadableText as error:

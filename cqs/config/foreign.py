@@ -12,8 +12,9 @@ LENIENCY = {"purge_wait": "false", "lenient_attributes": "true"}
 
 
 class Section:
-    """A mapping of such a file, whose scalars are text as written. Keys match in any case, with or without hyphens.
-    Methods raise ValueError, with the key's path, for a value of the wrong shape."""
+    """Reads one mapping of another server's file, and remembers the keys that nobody has taken. Its scalars are text as
+    written. Keys match in any case, with or without hyphens. Methods raise ValueError, with the key's path, for a value
+    of the wrong shape."""
 
     def __init__(self, content: object, path: str = "") -> None:
         if content is not None and not isinstance(content, dict):
@@ -23,15 +24,15 @@ class Section:
         self._children: list[Section] = []
 
     def names(self) -> list[str]:
-        """The keys that have not been taken."""
+        """Returns the keys that have not been taken."""
         return list(self._left)
 
     def peek(self, name: str) -> object:
-        """The value, which is not taken; None if it is absent."""
+        """Returns the value, which is not taken, or None if it is absent."""
         return self._left.get(self._spell(name))
 
     def text(self, name: str) -> str:
-        """Takes a scalar; "" if it is absent."""
+        """Takes a scalar, or an empty string if it is absent."""
         path, value = self._take(name)
         if not isinstance(value, str | None):
             raise ValueError(f"{path} must be a single value")
@@ -53,7 +54,7 @@ class Section:
         return found
 
     def ignored(self) -> Iterator[str]:
-        """The paths of all that has not been taken."""
+        """Yields the paths of all that has not been taken."""
         yield from map(self._path_of, self._left)
         for child in self._children:
             yield from child.ignored()
@@ -74,13 +75,14 @@ def _fold(key: str) -> str:
 
 
 def to_dead_letter(name: str, count: str) -> dict[str, object]:
-    """The keys of `[[queue]]` for a dead-letter queue. A count that is no number is left for `read_queues` to name."""
+    """Returns the keys of `[[queue]]` for a dead-letter queue. A count that is no number is left for `read_queues` to
+    name."""
     return {"dead_letter": name, "max_receive_count": int(count) if count.isdecimal() else count}
 
 
 def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> tuple[dict[str, Any], list[str]]:
-    """The settings that are given, and the queues with the dead-letter queues that they need. Also a warning for each
-    queue whose dead letters go to another queue than the file names, or to one that it does not declare."""
+    """Returns the settings that are given, and the queues with the dead-letter queues that they need. Also a warning
+    for each queue whose dead letters go to another queue than the file names, or to one that it does not declare."""
     names = {queue["name"] for queue in queues}
     entries, implied, warnings = [], {}, []
     for queue in queues:
@@ -102,7 +104,8 @@ def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> tuple
 
 
 def _match_type(source: str, target: str) -> str:
-    """The target if it has the source's type; else the nearest name of that type which is not the source's own."""
+    """Returns the target if it has the source's type; else the nearest name of that type which is not the source's
+    own."""
     if source.endswith(FIFO) == target.endswith(FIFO):
         return target
     stem, suffix = target.removesuffix(FIFO), FIFO if source.endswith(FIFO) else ""
@@ -110,5 +113,5 @@ def _match_type(source: str, target: str) -> str:
 
 
 def describe_ignored(names: list[str]) -> list[str]:
-    """One warning for all of them, or none."""
+    """Returns one warning that lists the ignored names, or none if there are no names."""
     return [f"ignored: {', '.join(names)}"] if names else []

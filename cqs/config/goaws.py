@@ -31,7 +31,7 @@ for _tag in ("bool", "int", "float", "timestamp"):
 
 
 def translate(text: str) -> tuple[dict[str, Any], list[str]]:
-    """Our table, and warnings of what is not taken over. Raises ValueError."""
+    """Returns goaws's file as the content of a TOML file, and warnings of what is not taken over. Raises ValueError."""
     try:
         root = Section(yaml.load(text, _Loader))
     except (yaml.YAMLError, RecursionError) as error:
@@ -77,7 +77,7 @@ def _choose_environment(root: Section) -> Section:
 
 
 def _take_attributes(section: Section) -> dict[str, str]:
-    """To goaws, 0 means the default."""
+    """Takes the queue attributes that a section sets. To goaws, 0 means the default."""
     return {name: value for name in _ATTRIBUTES if (value := section.text(name)) not in ("", "0")}
 
 
@@ -97,8 +97,8 @@ def _translate_queue(queue: Section, defaults: dict[str, str]) -> dict[str, Any]
 
 
 def _translate_subscription(section: Section) -> dict[str, Any]:
-    """Without a queue unless the protocol is SQS's, so that none is created for it. Whether a webhook may be called is
-    only known at the start, which it must not prevent."""
+    """Returns a subscription's table. It names a queue only if the protocol is SQS's, so that none is created
+    otherwise. Whether a webhook may be called is only known at the start, which it must not prevent."""
     queue, protocol = section.text("QueueName"), section.text("Protocol").lower()
     subscriber: dict[str, Any] = {"queue": queue if protocol in ("", "sqs") else ""}
     if protocol in WEBHOOK_PROTOCOLS:
@@ -111,7 +111,8 @@ def _translate_subscription(section: Section) -> dict[str, Any]:
 
 
 def _find_obstacle(topic: str, entry: dict[str, Any]) -> str:
-    """Why a subscription can't be made; "" if it can. None prevents the start, which the file's queues do not need."""
+    """Returns why a subscription can't be made, or an empty string. No such reason prevents the start, since the file's
+    queues do not need the subscription."""
     queue = entry.get("queue", "")
     if "url" in entry and not WEBHOOK_URL.fullmatch(entry["url"]):
         return "EndPoint must be an http or https URL"

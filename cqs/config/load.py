@@ -37,7 +37,7 @@ CQS_…_PORT."""
 
 
 class Given(NamedTuple):
-    """A value as written, and its origin."""
+    """Holds a setting's value as written, and the flag, variable or file that it came from."""
 
     value: object
     origin: str
@@ -46,8 +46,8 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[S]):
-    """The settings, the origin of each (by name), the declared queues and topics, and warnings about what was ignored
-    or may not be meant as it was taken."""
+    """Holds the settings, the origin of each (by name), the declared queues and topics, and warnings about what was
+    ignored or may not be meant as it was taken."""
 
     config: S
     origins: dict[str, str]
@@ -59,7 +59,8 @@ class Loaded(Generic[S]):
 
 
 def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None) -> Loaded[Config]:
-    """`flags`: by setting name, as given on the command line (absent or None = not given). Raises ConfigError."""
+    """Resolves a server's settings, and its declared queues and topics. `flags` has the command line's values by
+    setting name, where None means not given. Raises ConfigError."""
     loaded = load_schema(Config, flags, environ, file)
     if loaded.config.journaling.journal_url and loaded.origins["journal_file_age"] == "default":
         journaling = replace(loaded.config.journaling, journal_file_age_ms=_UPLOADED_FILE_AGE_MS)
@@ -74,7 +75,7 @@ def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | No
 def load_schema(
     schema: type[S], flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None
 ) -> Loaded[S]:
-    """Like `load`, for any schema of sections."""
+    """Resolves settings as `load` does, for any schema of sections."""
     known = {setting.name: setting for setting in settings(schema)}
     environ = {name.strip("\ufeff "): value for name, value in environ.items()}  # a .env file's byte order mark
     warnings: list[str] = []
@@ -151,7 +152,7 @@ def _lacks_unit(setting: Setting, value: object) -> bool:
 
 
 def _lacks_quotes(setting: Setting, value: object) -> bool:
-    """Whether a number that the setting refuses would be right as text."""
+    """Returns whether a number that the setting refuses would be right as text."""
     try:
         return type(value) in (int, float) and setting.kind.read(str(value)) is not None
     except ValueError:
@@ -159,7 +160,7 @@ def _lacks_quotes(setting: Setting, value: object) -> bool:
 
 
 def _clean(subject: str, text: str, kind: values.Kind, warnings: list[str]) -> str:
-    """The text of a flag or variable without its stray characters; adds to `warnings` if they stay."""
+    """Returns the text of a flag or variable without its stray characters; adds to `warnings` if they stay."""
     try:
         cleaned, warning = stray.clean(text, kind)
     except ValueError as error:
@@ -218,7 +219,8 @@ def _from_flags(flags: Mapping[str, object], known: Mapping[str, Setting], warni
 
 
 def _add(found: dict[str, Given], name: str, given: Given) -> None:
-    """Raises ConfigError for a second value of the same source: as itself and as a file, or in two spellings."""
+    """Records a setting's value. Raises ConfigError for a second value of the same source: as itself and as a file, or
+    in two spellings."""
     if name in found:
         origins = dict.fromkeys((found[name].origin, given.origin))
         raise ConfigError(f"{name}: given twice ({' and '.join(origins)}); write it once")
@@ -226,7 +228,7 @@ def _add(found: dict[str, Given], name: str, given: Given) -> None:
 
 
 def _name(key: str, known: Mapping[str, Setting]) -> tuple[str | None, bool]:
-    """The setting that a key refers to, and whether the key names a file with the value."""
+    """Returns the setting that a key refers to, and whether the key names a file with the value."""
     if key in known:
         return key, False
     name = key.removesuffix("_file")

@@ -52,7 +52,8 @@ KEYS = {
 
 @dataclass(frozen=True, slots=True)
 class DeclaredQueue:
-    """One `[[queue]]`. `attributes` have SQS's names."""
+    """Describes a queue that the server creates at its start, as a `[[queue]]` declares it. `attributes` have SQS's
+    names."""
 
     name: str
     origin: str
@@ -66,7 +67,7 @@ class DeclaredQueue:
 def read_queues(
     entries: object, origin: str, default_account: str, setting_names: frozenset[str] = frozenset()
 ) -> tuple[DeclaredQueue, ...]:
-    """All declared queues, each dead-letter queue before the queues that use it. Raises ConfigError."""
+    """Returns all declared queues, each dead-letter queue before the queues that use it. Raises ConfigError."""
     tables = read_tables(entries, "queue", KEYS, QUEUE_NAME, origin, setting_names)
     declared = [_read_queue(table, default_account) for table in tables]
     keys = [(queue.account, queue.name) for queue in declared]
@@ -92,7 +93,7 @@ def _read_queue(table: Table, default_account: str) -> DeclaredQueue:
 
 
 def _in_order(declared: list[DeclaredQueue], by_key: Mapping[tuple[str, str], DeclaredQueue]) -> list[DeclaredQueue]:
-    """Each queue after its dead-letter queue, otherwise as written."""
+    """Returns each queue after its dead-letter queue, otherwise as written."""
     ordered: dict[tuple[str, str], DeclaredQueue] = {}
     for first in declared:
         chain: list[DeclaredQueue] = []

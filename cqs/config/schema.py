@@ -19,14 +19,14 @@ from cqs.config.values import Kind
 
 
 class Schema(Protocol):
-    """Any dataclass whose fields are sections."""
+    """Stands for any dataclass whose fields are sections."""
 
     __dataclass_fields__: ClassVar[dict[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One declared setting: `section` and `field` say where its value goes, `name` is its name for users."""
+    """Describes one declared setting: `section` and `field` say where its value goes, `name` is its name for users."""
 
     name: str
     section: str
@@ -50,14 +50,14 @@ def setting(default: Any, kind: Kind, help_text: str) -> Any:
 
 
 def sections(schema: type[Schema]) -> Iterator[tuple[str, type[Schema]]]:
-    """Name and class of each section of a schema, in order."""
+    """Yields the name and class of each section of a schema, in order."""
     for part in fields(schema):
         assert part.default_factory is not MISSING, f"section {part.name} has no default"
         yield part.name, cast("type[Schema]", part.default_factory)
 
 
 def settings_of(schema: type[Schema]) -> Iterator[Setting]:
-    """All settings that a schema declares, in order."""
+    """Yields all settings that a schema declares, in order."""
     for section, section_class in sections(schema):
         for part in fields(section_class):
             kind, text = part.metadata["kind"], part.metadata["help"]

@@ -15,14 +15,14 @@ QUOTES = ('"', "'")
 
 
 def strip(text: str) -> str:
-    """The text without the white space, and the one pair of quotes, around it."""
+    """Returns the text without the white space, and the one pair of quotes, around it."""
     bare = text.strip()
     return bare[1:-1].strip() if len(bare) > 1 and bare[0] == bare[-1] and bare[0] in QUOTES else bare
 
 
 def clean(text: str, kind: Kind) -> tuple[str, str]:
-    """The value to use, and a warning if stray characters are kept in it ("" = none). Raises ValueError for a new path
-    that begins with an unpaired quote."""
+    """Returns the value to use, and a warning if stray characters are kept in it, or else an empty string. Raises
+    ValueError for a new path that begins with an unpaired quote."""
     bare = strip(text)
     if kind.is_path and (bare != text or bare.startswith(QUOTES)):
         if _is_in_use(text):
@@ -37,7 +37,7 @@ def clean(text: str, kind: Kind) -> tuple[str, str]:
 
 
 def _is_in_use(given: str) -> bool:
-    """Whether the path is a file, or a folder that is not known to be empty."""
+    """Returns whether the path is a file, or a folder that is not known to be empty."""
     try:
         return bool(os.listdir(with_home(given)))
     except (FileNotFoundError, ValueError):

@@ -13,7 +13,8 @@ from cqs.util.json_syntax import check_policies
 
 
 class Key(NamedTuple):
-    """A key of a table. `default` as a user would type it, "" = none."""
+    """Documents a key of a table, for the reference and for errors. `default` is as a user would type it, and empty if
+    there is none."""
 
     default: str
     help: str
@@ -22,7 +23,7 @@ class Key(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """One table; `label` names it in errors. Methods raise ConfigError."""
+    """Reads and checks the values of one TOML table, which `label` names in errors. Methods raise ConfigError."""
 
     label: str
     origin: str
@@ -30,14 +31,14 @@ class Table:
     values: Mapping[str, object]
 
     def read_text(self, key: str, pattern: re.Pattern[str]) -> str:
-        """ "" if it is absent."""
+        """Returns a key's text, which must match the pattern, or an empty string if it is absent."""
         text = self.values.get(key, "")
         if not isinstance(text, str) or (text and not pattern.fullmatch(text)):
             raise self.refuse(key)
         return text
 
     def read_texts(self, key: str) -> dict[str, str]:
-        """A table of scalars, converted to text as AWS writes it: true → "true", 60 → "60"."""
+        """Returns a table of scalars, converted to text as AWS writes it: true → "true", 60 → "60"."""
         table = self.values.get(key, {})
         if not isinstance(table, dict) or not all(isinstance(value, str | int) for value in table.values()):
             raise self.refuse(key)
@@ -68,7 +69,7 @@ def read_tables(
     parent: Table | None = None,
     find_alias: Callable[[Mapping[str, object]], str] = lambda _: "",
 ) -> list[Table]:
-    """The tables `[[header]]`. Each has only these keys, of which the first is its name; one for which
+    """Returns the tables `[[header]]`. Each has only these keys, of which the first is its name; one for which
     `find_alias` returns a text is called so, and needs no name. Raises ConfigError."""
     kind = f"{parent.label}, {header.rpartition('.')[2]}" if parent else header
     name_key = next(iter(keys))

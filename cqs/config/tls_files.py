@@ -13,7 +13,7 @@ from cqs.errors import ConfigError
 
 
 def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
-    """A context that verifies certificates and their names; None without TLS. Raises ConfigError."""
+    """Returns a context that verifies certificates and their names, or None without TLS. Raises ConfigError."""
     files = find_pair(wanted.cassandra_tls_cert, wanted.cassandra_tls_key, "cassandra_tls")
     authorities = with_home(wanted.cassandra_tls_ca) if wanted.cassandra_tls_ca else None
     if not (wanted.cassandra_tls or wanted.cassandra_tls_name or authorities or files):
@@ -29,7 +29,7 @@ def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
 
 
 def find_redis_certificate(wanted: Backends) -> Callable[[ssl.SSLContext], None] | None:
-    """Returns what loads the client certificate for Redis into a context; None without one. Raises ConfigError."""
+    """Returns what loads the client certificate for Redis into a context, or None without one. Raises ConfigError."""
     if not (files := find_pair(wanted.redis_tls_cert, wanted.redis_tls_key, "redis_tls")):
         return None
     load = partial(load_chain, cert=files[0], key=files[1], prefix="redis_tls")
@@ -38,7 +38,8 @@ def find_redis_certificate(wanted: Backends) -> Callable[[ssl.SSLContext], None]
 
 
 def find_pair(cert: str, key: str, prefix: str) -> tuple[Path, Path] | None:
-    """`prefix`: of the names of the two settings."""
+    """Returns the paths of a certificate and its key, or None if neither is given. Raises ConfigError if only one is.
+    `prefix` begins the names of the two settings."""
     if bool(cert) != bool(key):
         missing = f"{prefix}_key" if cert else f"{prefix}_cert"
         raise ConfigError(f"{missing}: not given; TLS needs both {prefix}_cert and {prefix}_key")

@@ -51,8 +51,8 @@ _SCOPE = re.compile("|".join(FILTER_SCOPES))
 
 @dataclass(frozen=True, slots=True)
 class DeclaredSubscription:
-    """One `[[topic.subscription]]`. `attributes` have SNS's names. `dead_letter` None = not mentioned. It has
-    either a `queue`, or a `url` with its password."""
+    """Describes a `[[topic.subscription]]`, which has either a `queue`, or a `url` with its password. `attributes` have
+    SNS's names. `dead_letter` is None if the table does not mention it."""
 
     queue: str
     attributes: Mapping[str, str]
@@ -68,7 +68,8 @@ class DeclaredSubscription:
 
 @dataclass(frozen=True, slots=True)
 class DeclaredTopic:
-    """One `[[topic]]`. `attributes` have SNS's names."""
+    """Describes a topic that the server creates at its start, as a `[[topic]]` declares it. `attributes` have SNS's
+    names."""
 
     name: str
     origin: str
@@ -81,7 +82,7 @@ class DeclaredTopic:
 def read_topics(
     entries: object, origin: str, default_account: str, setting_names: frozenset[str] = frozenset()
 ) -> tuple[DeclaredTopic, ...]:
-    """Raises ConfigError."""
+    """Returns the declared topics with their subscriptions. Raises ConfigError."""
     tables = read_tables(entries, "topic", KEYS, TOPIC_NAME, origin, setting_names)
     declared = tuple(_read_topic(table, default_account, setting_names) for table in tables)
     check_distinct(tables, [(topic.account, topic.name) for topic in declared])
@@ -105,7 +106,8 @@ def _read_topic(table: Table, default_account: str, setting_names: frozenset[str
 
 
 def _name_webhook(entry: Mapping[str, object]) -> str:
-    """Also for a URL that is mistyped or under the wrong key, so that no error quotes its password."""
+    """Returns what errors call a webhook, or an empty string for a queue. It does so also for a URL that is mistyped or
+    under the wrong key, so that no error quotes its password."""
     url = str(entry.get("url", entry.get("queue", "")))
     if WEBHOOK_URL.match(url):
         return mask_password(url)
@@ -132,7 +134,7 @@ def _read_subscription(table: Table) -> DeclaredSubscription:
 
 
 def _read_url(table: Table) -> str:
-    """Empty for a queue's subscription. An error does not quote the value."""
+    """Returns a webhook's URL, or an empty string for a queue's subscription. An error does not quote the value."""
     if not _name_webhook(table.values):
         return ""
     url = table.values.get("url")

@@ -39,9 +39,9 @@ _ORIGIN = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5}|:\*)
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of value. `read` returns the value or raises ValueError; `show` formats it as a user would type it;
-    `mask` formats a secret for everybody. `brief` replaces `expects` in the reference, whose introduction
-    explains the formats."""
+    """Says how one type of setting is parsed, shown and described. `read` returns the value or raises ValueError;
+    `show` formats it as a user would type it; `mask` formats a secret for everybody. `brief` replaces `expects` in the
+    reference, whose introduction explains the formats."""
 
     name: str
     expects: str
@@ -55,12 +55,12 @@ class Kind:
     brief: str | None = None
 
     def told(self, value: object) -> str:
-        """As a user would type it, without what is secret."""
+        """Formats a value as a user would type it, without what is secret."""
         return self.mask(value) if self.is_secret else self.show(value)
 
 
 def text(name: str = "text", *, pattern: str = ".*", expects: str = "a string", is_secret: bool = False) -> Kind:
-    """Text that matches `pattern` completely."""
+    """Returns the kind for text that matches `pattern` completely."""
     compiled = re.compile(pattern)
 
     def read(given: object) -> str:
@@ -72,8 +72,8 @@ def text(name: str = "text", *, pattern: str = ".*", expects: str = "a string", 
 
 
 def path(name: str, expects: str, *, is_needed: bool = False) -> Kind:
-    """The path of a file or folder, on one line; a leading `~` must resolve to a user's home. "" = none, unless it is
-    required."""
+    """Returns the kind for the path of a file or folder, on one line. A leading `~` must resolve to a user's home. An
+    empty path means none, and is refused if `is_needed`."""
 
     def read(given: object) -> str:
         if not isinstance(given, str) or not re.fullmatch(r"[^\n\0]*", given) or (is_needed and not given):
@@ -85,7 +85,7 @@ def path(name: str, expects: str, *, is_needed: bool = False) -> Kind:
 
 
 def with_home(given: str) -> Path:
-    """The path with its `~` expanded. Raises ValueError if there is no such user."""
+    """Returns the path with its `~` expanded. Raises ValueError if there is no such user."""
     try:
         return Path(given).expanduser()
     except RuntimeError as error:
@@ -93,7 +93,7 @@ def with_home(given: str) -> Path:
 
 
 def integer(low: int, high: int) -> Kind:
-    """A whole number from `low` to `high`."""
+    """Returns the kind for a whole number from `low` to `high`."""
 
     def read(given: object) -> int:
         number = int(given) if isinstance(given, str) and re.fullmatch(r"-?[0-9]{1,18}", given) else given
@@ -105,7 +105,7 @@ def integer(low: int, high: int) -> Kind:
 
 
 def switch() -> Kind:
-    """True or false."""
+    """Returns the kind for true or false."""
 
     def read(given: object) -> bool:
         value = _WORDS.get(given.lower()) if isinstance(given, str) else given
@@ -117,7 +117,7 @@ def switch() -> Kind:
 
 
 def choice(*words: str) -> Kind:
-    """One of the words."""
+    """Returns the kind for one of the words."""
 
     def read(given: object) -> str:
         if not isinstance(given, str) or given.lower() not in words:
@@ -128,7 +128,8 @@ def choice(*words: str) -> Kind:
 
 
 def size(low: int, high: int) -> Kind:
-    """A size in bytes, with an optional unit (kB, MB, GB: powers of 1,000; KiB, MiB, GiB: powers of 1,024)."""
+    """Returns the kind for a size in bytes, with an optional unit (kB, MB, GB: powers of 1,000; KiB, MiB, GiB: powers
+    of 1,024)."""
 
     def read(given: object) -> int:
         count = given
@@ -146,7 +147,7 @@ def size(low: int, high: int) -> Kind:
 
 
 def duration(low_ms: int, high_ms: int) -> Kind:
-    """A time in ms: seconds, or a number with a unit (ms, s, m, h, d)."""
+    """Returns the kind for a time in ms: seconds, or a number with a unit (ms, s, m, h, d)."""
 
     def read(given: object) -> int:
         match = _DURATION.fullmatch(str(given).strip()) if isinstance(given, str | int | float) else None
@@ -162,17 +163,17 @@ def duration(low_ms: int, high_ms: int) -> Kind:
 
 
 def origins() -> Kind:
-    """Web origins, as a TOML list or separated by commas."""
+    """Returns the kind for web origins, as a TOML list or separated by commas."""
     return _list(_ORIGIN, 'web origins such as "http://localhost:3000"')
 
 
 def name_patterns() -> Kind:
-    """Queue names with `*` and `?`, as a TOML list or separated by commas."""
+    """Returns the kind for queue names with `*` and `?`, as a TOML list or separated by commas."""
     return _list(_NAME_PATTERN, 'names of queues such as "orders-*"')
 
 
 def networks() -> Kind:
-    """Addresses and networks, as a TOML list or separated by commas."""
+    """Returns the kind for addresses and networks, as a TOML list or separated by commas."""
     texts = _list(re.compile(r"[0-9A-Fa-f:./]{2,60}"), 'addresses or networks such as "10.0.0.0/8"')
 
     def read(given: object) -> tuple[Network, ...]:
@@ -184,7 +185,7 @@ def networks() -> Kind:
 
 
 def hosts() -> Kind:
-    """The entries of `AllowedHosts`, as a TOML list or separated by commas."""
+    """Returns the kind for the entries of `AllowedHosts`, as a TOML list or separated by commas."""
     texts = _list(re.compile(r"\S{1,255}"), 'hosts such as "hooks.example.org", "*.example.org" or "10.0.0.0/8"')
 
     def read(given: object) -> tuple[str, ...]:
@@ -197,12 +198,12 @@ def hosts() -> Kind:
 
 
 def listed(pattern: str, expects: str) -> Kind:
-    """Texts that each match `pattern` completely, as a TOML list or separated by commas."""
+    """Returns the kind for texts that each match `pattern` completely, as a TOML list or separated by commas."""
     return _list(re.compile(pattern), expects)
 
 
 def addresses(pattern: str, expects: str) -> Kind:
-    """As `listed`, for URLs that may hold a password."""
+    """Returns a kind like that of `listed`, for URLs that may hold a password."""
 
     def mask(given: object) -> str:
         return ",".join(map(without_login, given)) if isinstance(given, tuple) else MASK
@@ -211,8 +212,8 @@ def addresses(pattern: str, expects: str) -> Kind:
 
 
 def connection_string() -> Kind:
-    """A URL or a key=value string of libpq, which may hold a password. It can't be given as empty: after a secret that
-    failed to arrive, the server would run without its database."""
+    """Returns the kind for a URL or a key=value string of libpq, which may hold a password. It can't be given as empty:
+    after a secret that failed to arrive, the server would run without its database."""
 
     def read(given: object) -> str:
         if not isinstance(given, str):
@@ -238,8 +239,8 @@ def connection_string() -> Kind:
 
 
 def command() -> Kind:
-    """A line for the shell, which may hold a secret. One that is in quotes as a whole is refused, so that the quotes
-    which a .env file leaves are removed, and all others are kept."""
+    """Returns the kind for a line for the shell, which may hold a secret. One that is in quotes as a whole is refused,
+    so that the quotes which a .env file leaves are removed, and all others are kept."""
     kind = text("command", pattern=r"""(?!"[^"]*"\Z|'[^']*'\Z)[^\0]*""", is_secret=True)
     return replace(
         kind,
@@ -250,7 +251,7 @@ def command() -> Kind:
 
 
 def without_login(url: str) -> str:
-    """The URL with its user and password masked; all but its scheme, where it is not of the usual form."""
+    """Returns the URL with its user and password masked; all but its scheme, where it is not of the usual form."""
     scheme, mark, rest = url.partition("://")
     _, at, place = rest.rpartition("@")
     if not _PLACE.fullmatch(place):
@@ -273,7 +274,7 @@ def _list(pattern: re.Pattern[str], expects: str) -> Kind:
 
 
 def base_url() -> Kind:
-    """An http(s) URL with scheme, host, port and an optional path; or "" for none."""
+    """Returns the kind for an http(s) URL with scheme, host, port and an optional path; or "" for none."""
 
     def read(given: object) -> str:
         if not isinstance(given, str):
@@ -288,7 +289,8 @@ def base_url() -> Kind:
 
 
 def archive_url() -> Kind:
-    """`s3://bucket/prefix`, or the path of a folder; "" for none. A refused value is not shown: it may hold a key."""
+    """Returns the kind for `s3://bucket/prefix` or the path of a folder. An empty value means none. A refused value is
+    not shown: it may hold a key."""
     folder = path("URL", 'a URL such as "s3://bucket/prefix", or the path of a folder')
 
     def read(given: object) -> object:
@@ -300,7 +302,7 @@ def archive_url() -> Kind:
 
 
 def show_size(value: object) -> str:
-    """The size in the largest unit that divides it."""
+    """Returns the size in the largest unit that divides it."""
     if isinstance(value, int) and value:
         for unit, factor in _SHOWN_UNITS:
             if value % factor == 0:
@@ -309,7 +311,7 @@ def show_size(value: object) -> str:
 
 
 def show_duration(value: object) -> str:
-    """The duration in seconds if that is exact, else in milliseconds."""
+    """Returns the duration in seconds if that is exact, else in milliseconds."""
     if isinstance(value, int) and value % 1_000 == 0:
         return f"{value // 1_000}s"
     return f"{value}ms"

@@ -9,13 +9,13 @@ _BASE, _PER_CHARACTER = 5_000_000, 400
 
 
 class Budget:
-    """The work that is left for a template of `size` characters."""
+    """Counts the work that is left for a template of `size` characters."""
 
     def __init__(self, size: int) -> None:
         self._left = _BASE + _PER_CHARACTER * size
 
     def spend(self, amount: int, place: str) -> None:
-        """Raises ValueError once nothing is left."""
+        """Deducts work that was done for a place in the template. Raises ValueError once nothing is left."""
         self._left -= amount
         if self._left < 0:
             raise ValueError(f"{place[:200]}: aliases or references make the template too large; repeat fewer values")

@@ -11,7 +11,8 @@ from cqs.config.cloudformation.template import Unresolved, Value
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """`content` is a folder or an archive. `is_source`: `sam build` would put it below `python`."""
+    """Describes a Lambda layer, whose `content` is a local folder or archive. `is_source` means that `sam build` would
+    put it below `python`."""
 
     name: str
     content: Path | None = None
@@ -19,7 +20,8 @@ class Layer:
 
 
 def read_layers(layers: Value, folder: Path) -> Iterator[Layer]:
-    """Of one layer or a list. A reference is not resolved, since only AWS knows a layer's ARN."""
+    """Yields the layers that a value names, be it one or a list. A reference is not resolved, since only AWS knows a
+    layer's ARN."""
     try:
         match layers.written:
             case {"Fn::If": argument}:
@@ -39,7 +41,7 @@ def read_layers(layers: Value, folder: Path) -> Iterator[Layer]:
 
 
 def find_path(places: Iterable[Value], folder: Path) -> Path | None:
-    """The first that names a local file or folder."""
+    """Returns the path of the first value that names a local file or folder, or None."""
     for place in places:
         if isinstance(written := place.choose().written, str) and "://" not in written:
             return folder / written

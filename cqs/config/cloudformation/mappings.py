@@ -34,8 +34,9 @@ _DECISIVE = ("Enabled", "FilterCriteria", "FunctionResponseTypes")
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """A function. Of one that the template does not declare, only `name` is known. Whatever can't be resolved is
-    empty or None; `unresolved` has the reason for each variable that `environment` lacks."""
+    """Describes a Lambda function's code and settings, as far as the template gives them. Of one that the template does
+    not declare, only `name` is known. Whatever can't be resolved is empty or None; `unresolved` has the reason for each
+    variable that `environment` lacks."""
 
     name: str
     logical_id: str = ""
@@ -52,7 +53,8 @@ class Function:
 
 @dataclass(frozen=True, slots=True)
 class EventSourceMapping:
-    """`queue` is a name. `filters` are the patterns of FilterCriteria, as JSON."""
+    """Describes how a queue calls a function, as the template declares it. `queue` is a name. `filters` are the
+    patterns of FilterCriteria, as JSON."""
 
     logical_id: str
     queue: str
@@ -66,7 +68,7 @@ class EventSourceMapping:
 
 
 def read_mappings(path: str | Path, stack: Stack) -> list[EventSourceMapping]:
-    """Those whose source is a queue, disabled ones too. Raises ConfigError."""
+    """Returns the template's mappings whose source is a queue, disabled ones too. Raises ConfigError."""
     text = read_config_text(str(path))
     try:
         template = Template(text, stack)
@@ -79,14 +81,15 @@ def read_mappings(path: str | Path, stack: Stack) -> list[EventSourceMapping]:
 
 
 def _read_if_of_queue(mapping: Resource, folder: Path) -> EventSourceMapping | None:
-    """The properties of a stream or a broker tell it apart even if its source or condition can't be resolved."""
+    """Reads a mapping if it exists and its source is a queue. The properties of a stream or a broker tell it apart even
+    if its source or condition can't be resolved."""
     if {"StartingPosition", "Topics", "Queues"} & mapping.properties.members().keys() or not mapping.exists():
         return None
     return _read(mapping, queue, folder) if (queue := _find_queue(mapping)) else None
 
 
 def _find_queue(mapping: Resource) -> str:
-    """Empty if the source is something else."""
+    """Returns the name of the mapping's queue, or an empty string if its source is something else."""
     source = mapping.properties["EventSourceArn"]
     arn = source.text()
     if queue := name_of_arn(arn):
@@ -97,7 +100,8 @@ def _find_queue(mapping: Resource) -> str:
 
 
 def _read(mapping: Resource, queue: str, folder: Path) -> EventSourceMapping:
-    """A misspelt property is refused, since without it messages would be deleted that were to stay."""
+    """Reads a mapping's properties. A misspelt property is refused, since without it messages would be deleted that
+    were to stay."""
     properties = mapping.properties
     for name, value in properties.members().items():
         if name not in _DECISIVE and (meant := difflib.get_close_matches(name[:100], _DECISIVE, 1, 0.8)):
@@ -149,7 +153,7 @@ def _read_function(reference: Value, folder: Path) -> Function:
 
 
 def _find_code(function: Resource, folder: Path) -> Path | None:
-    """None for code that is inline, in an image or only in a bucket."""
+    """Returns the local path of the function's code, or None if it is inline, in an image or only in a bucket."""
     properties = function.properties
     if path := find_path(
         (function.definition["Metadata"]["aws:asset:path"], properties["CodeUri"], properties["Code"]), folder

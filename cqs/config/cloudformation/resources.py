@@ -50,8 +50,8 @@ _SCOPES = {theirs: ours for ours, theirs in FILTER_SCOPES.items()}
 
 
 def translate(text: str, stack: Stack, *, is_enforced: bool) -> tuple[Table, list[str]]:
-    """Our table, and warnings of what is not taken over. `is_enforced`: whether policies apply. Raises ValueError,
-    which names all values that are needed and not known."""
+    """Returns the template as the content of a TOML file, and warnings of what is not taken over. `is_enforced` says
+    whether policies apply. Raises ValueError, which names all values that are needed and not known."""
     try:
         template = Template(text, stack)
         sam.expand(template)
@@ -61,7 +61,7 @@ def translate(text: str, stack: Stack, *, is_enforced: bool) -> tuple[Table, lis
 
 
 class _Translation:
-    """The tables by type and name, as far as they are known, and what could not be taken over."""
+    """Collects the tables by type and name, as far as they are known, and what could not be taken over."""
 
     def __init__(self, template: Template, is_enforced: bool) -> None:
         self._template, self._is_enforced = template, is_enforced
@@ -102,7 +102,7 @@ class _Translation:
 
     @contextmanager
     def _leaving_out(self, value: Value, *, is_needed: bool = False) -> Iterator[None]:
-        """Around the reading of a value. Unless it is needed, it is only a warning that it can't be known."""
+        """Turns Unresolved into a warning that the value is ignored, unless it is needed."""
         try:
             yield
         except Unresolved as error:
@@ -125,14 +125,16 @@ class _Translation:
         return self._tables[kind].setdefault(name, {"name": name, "attributes": {}})
 
     def _find(self, kind: str, reference: Value) -> Table:
-        """By ARN or URL. One that belongs to another stack is created too."""
+        """Returns the table of the queue or topic that an ARN or URL names. One that belongs to another stack is
+        created too."""
         name = reference.text().rpartition("/")[2].rpartition(":")[2]
         if name not in self._tables[kind]:
             self._warnings.append(f"{reference.place}: the {_WORDS[kind]} {name} is not declared, and is created")
         return self._add(kind, name, reference)
 
     def _describe(self, resource: Resource) -> None:
-        """Also of one whose name is not known, to find what else it lacks."""
+        """Copies a resource's properties into its table. They are read even if its name is not known, to find what else
+        it lacks."""
         if resource.exists():
             table = self._declared.get(resource.id, {"name": "", "attributes": {}})
             members = resource.properties.members().items()
@@ -164,7 +166,7 @@ class _Translation:
             self._ignored.append(value.place)
 
     def _tag(self, table: Table, tag: Value) -> None:
-        """Only our own tags have an effect."""
+        """Adds a tag to the table. Only CQS's own tags have an effect, so others may be unresolved."""
         key = None
         with self._leaving_out(tag, is_needed=tag.mentions(f"^{PREFIX}")):
             key = tag["Key"].text() if tag.is_present() else None
@@ -173,7 +175,7 @@ class _Translation:
                 table["tags"][key] = tag["Value"].text("")
 
     def _find_dead_letter_queue(self, value: Value, *other_members: str) -> str:
-        """Empty if there is no redrive policy."""
+        """Returns the name of a redrive policy's queue, or an empty string if there is no policy."""
         policy = _open(value)
         self._ignore_all_but(policy, "deadLetterTargetArn", *other_members)
         return self._find(QUEUE, policy["deadLetterTargetArn"])["name"] if policy.members() else ""
@@ -211,8 +213,8 @@ class _Translation:
             subscriptions.append(entry)
 
     def _add_policy(self, resource: Resource) -> None:
-        """Where policies do not apply, one that can't be known is left out. If it may deny something, so are the other
-        policies of its queue or topic, which alone would allow too much."""
+        """Attaches a policy to its queues or topics. Where policies do not apply, one that can't be known is left out.
+        If it may deny something, so are the other policies of its queue or topic, which alone would allow too much."""
         kind, name = _POLICIES[resource.type]
         tables: list[Table] = []
 
@@ -257,13 +259,14 @@ class _Translation:
         table["attributes"]["Policy"] = _ARN.sub(self._localize, text)
 
     def _localize(self, arn: re.Match[str]) -> str:
-        """Queues and topics are those of this server, so a statement must name them that way. Wildcards stay."""
+        """Rewrites an ARN to this server's region and account, where the queues and topics are. Wildcards stay."""
         stack, (service, region, account) = self._template.stack, arn.groups()
         region, account = (region if "*" in region else stack.region), (account if "*" in account else stack.account)
         return f"arn:aws:{service}:{region}:{account}:"
 
     def _read_statement(self, statement: Value) -> Any:
-        """None for one that allows something to a resource which does not exist here. A Deny is never left out."""
+        """Resolves a policy's statement, or returns None for one that allows something to a resource which does not
+        exist here. A Deny is never left out."""
         may_deny = statement.mentions("^Deny$") or not statement.mentions("^Allow$")
         with self._leaving_out(statement, is_needed=self._is_enforced or may_deny):
             if not statement.is_present():
@@ -286,13 +289,13 @@ def _is_of_aws(macro: Value) -> bool:
 
 
 def _is_only_of_others(subscriptions: Value) -> bool:
-    """Whether, as written, they are by protocols that are not taken over."""
+    """Returns whether, as written, they are by protocols that are not taken over."""
     others = "(?i)^(application|email|email-json|firehose|lambda|sms)$"
     return subscriptions.mentions(others) and not subscriptions.mentions("(?i)^(sqs|https?)$")
 
 
 def _open(document: Value) -> Value:
-    """A JSON document may also be written as text."""
+    """Returns a JSON document as a value, and parses it first if it is written as text."""
     if not isinstance(document.choose().written, str):
         return document
     text = document.text()

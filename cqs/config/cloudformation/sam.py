@@ -21,7 +21,8 @@ _NO_VALUE = {"Ref": "AWS::NoValue"}
 
 
 def expand(template: Template) -> None:
-    """Resolves no more than the shape of the functions. Raises ValueError."""
+    """Adds the resources that SAM's functions, state machines and connectors imply. Resolves no more than the shape of
+    the functions. Raises ValueError."""
     written = list(template.resources.values())
     for resource in written:
         if resource.type == SAM_FUNCTION:
@@ -55,7 +56,8 @@ def _expand_function(template: Template, function: Resource) -> None:
 
 
 def _add_destination(function: Resource, outcome: str, target: Value) -> None:
-    """SAM makes one if none is named, or while one branch of an `Fn::If` names none."""
+    """Adds the queue or topic for a function's OnSuccess or OnFailure. SAM makes one if none is named, or while one
+    branch of an `Fn::If` names none."""
     destination = target["Destination"]
     if destination.written is not None:
         choice = destination.written.get("Fn::If") if isinstance(destination.written, dict) else None
@@ -76,13 +78,14 @@ def _add_dead_letter_queues(owner: Resource) -> None:
 
 
 def _literal(value: Value) -> Value:
-    """Absent in place of a function, in which SAM does not look for what to add."""
+    """Returns the value, or an absent one if it is an intrinsic function, in which SAM does not look for what to
+    add."""
     is_call = isinstance(value.written, dict) and len(value.written) == 1 and _is_function(*value.written)
     return replace(value, written=None) if is_call else value
 
 
 def _merge(shared: Any, own: Any, properties: Value) -> Any:
-    """A function's properties over the global ones. Lists are joined."""
+    """Merges a function's properties over the global ones. Lists are joined."""
     properties.spend(STEP + sum(len(one) for one in (shared, own) if isinstance(one, dict | list)))
     if isinstance(shared, Repeated) and isinstance(own, dict | list):
         return shared
@@ -118,7 +121,7 @@ def _subscribe(function: Resource, prefix: str, source: Value) -> None:
 
 
 def _find_resource(reference: Value) -> Resource | None:
-    """The one that a `Ref` or an `Fn::GetAtt` names."""
+    """Returns the resource that a `Ref` or an `Fn::GetAtt` names, or None."""
     call = reference.written if isinstance(reference.written, dict) else {}
     name = call.get("Ref") or call.get("Fn::GetAtt")
     name = name[0] if isinstance(name, list) and name else name
@@ -126,7 +129,8 @@ def _find_resource(reference: Value) -> Resource | None:
 
 
 def _connect(connector: Resource, source: Value) -> None:
-    """Of all connectors, only one from a topic to a queue sets a policy that matters here."""
+    """Adds the queue policies that a connector implies. Of all connectors, only one from a topic to a queue sets a
+    policy that matters here."""
     if (topic := _read_end(source, TOPIC)) is None:
         return
     destination = connector.properties["Destination"]
@@ -138,7 +142,8 @@ def _connect(connector: Resource, source: Value) -> None:
 
 
 def _read_end(end: Value, kind: str) -> tuple[object, object] | None:
-    """The ARN and the URL of a connector's source or destination, as written; None if it is of another type."""
+    """Returns the ARN and the URL of a connector's source or destination, as written, or None if it is of another
+    type."""
     if not (name := end["Id"].text("")):
         return (end["Arn"].written, end["QueueUrl"].written) if end["Type"].text("") == kind else None
     if name not in end.template.resources or end.template.resources[name].type != kind:
@@ -153,12 +158,12 @@ def _allow(topic: object, queue_arn: object, queue_url: object, principal: objec
 
 
 def _copy(source: Value, *names: str) -> dict[str, Any]:
-    """These members as written, or all."""
+    """Returns these members as written, or all."""
     return {name: one.written for name, one in source.members().items() if name in names or not names}
 
 
 def _add(owner: Resource, logical_id: str, kind: str, source: Value, properties: dict[str, Any]) -> None:
-    """As in SAM, it replaces one that another event implies."""
+    """Adds an implied resource to the template. As in SAM, it replaces one that another event implies."""
     if source.template.root["Resources"][logical_id].written is not None:
         raise source.refuse(f"implies the resource {logical_id}, which exists already")
     made = Resource(logical_id, kind, replace(source, written=properties), owner.definition, owner.conditions)

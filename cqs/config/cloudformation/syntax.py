@@ -23,7 +23,7 @@ class Repeated:
 
 
 class _Decimal(float):
-    """A number in a filter, but `1.10` in a tag or a name."""
+    """Keeps a decimal's spelling, so that it is a number in a filter, but stays `1.10` in a tag or a name."""
 
     def __init__(self, written: str) -> None:
         self._written = written
@@ -80,7 +80,8 @@ _Loader.add_multi_constructor("!", _Loader.construct_call)
 
 
 def parse(text: str, budget: Budget) -> tuple[object, list[Repeated]]:
-    """The content, and the keys in it that are written twice. Raises ValueError, with the line where it is known."""
+    """Parses a template, and returns the content, and the keys in it that are written twice. Raises ValueError, with
+    the line where it is known."""
     repeated: list[Repeated] = []
     try:
         if re.match(r'\s*\{\s*"', text):
@@ -95,7 +96,7 @@ def parse(text: str, budget: Budget) -> tuple[object, list[Repeated]]:
 
 
 def describe_mistake(error: Exception) -> str:
-    """An error of the YAML parser, on one line."""
+    """Returns an error of the YAML parser, on one line."""
     return " ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", str(error)).split())
 
 

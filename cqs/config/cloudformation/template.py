@@ -26,8 +26,8 @@ _HASH_LENGTH = 8
 
 
 class Unresolved(ValueError):
-    """The template is right, but does not hold some values. `missing` has a place for each that the user can give, by
-    its name; `reasons` tell of the others."""
+    """Raised when the template is right, but does not hold some values. `missing` has a place for each that the user
+    can give, by its name; `reasons` tell of the others."""
 
     def __init__(self, *reasons: str, missing: Mapping[str, str] | None = None) -> None:
         self.reasons, self.missing = reasons, missing or {}
@@ -41,12 +41,13 @@ class Unresolved(ValueError):
 
 
 class OtherService(Unresolved):
-    """One of the values comes from a resource that is not created here, such as a bucket."""
+    """Raised when one of the values comes from a resource that is not created here, such as a bucket."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """Where a template is deployed. `endpoint` starts its queues' URLs."""
+    """Holds the parameters, region and account with which a template is deployed. `endpoint` starts its queues'
+    URLs."""
 
     parameters: Mapping[str, str] = field(default_factory=dict)
     region: str = "us-east-1"
@@ -55,7 +56,8 @@ class Stack:
 
 
 def parse_parameters(parts: Sequence[str]) -> dict[str, str]:
-    """From `NAME=VALUE`. A part without `=` continues a list whose commas were taken as separators."""
+    """Parses parameters from `NAME=VALUE`. A part without `=` continues a list whose commas were taken as
+    separators."""
     pairs: list[list[str]] = []
     for part in parts:
         if "=" in part:
@@ -69,7 +71,8 @@ def parse_parameters(parts: Sequence[str]) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """A part of a template as written, and its place. One that is absent, null or `AWS::NoValue` resolves to None."""
+    """Wraps a part of a template with its place, and resolves it on demand. One that is absent, null or `AWS::NoValue`
+    resolves to None."""
 
     template: Template = field(repr=False)
     written: Any
@@ -83,22 +86,23 @@ class Value:
         return Value(self.template, (chosen.written or {}).get(key), f"{chosen.place}.{key}".lstrip("."))
 
     def members(self) -> dict[str, Value]:
-        """The members of a mapping, which are not resolved."""
+        """Returns the members of a mapping, which are not resolved."""
         chosen = self._choose_mapping()
         return {key: chosen[key] for key in chosen.written or {}}
 
     def elements(self) -> list[Value]:
-        """The elements of a list that are present, which are not resolved."""
+        """Returns the elements of a list that are present, which are not resolved."""
         found = self._list()
         presences = self.template.gather(one.is_present for one in found)
         return [one for one, is_present in zip(found, presences, strict=True) if is_present]
 
     def one_or_more(self) -> list[Value]:
-        """The elements of a list, or a single value in place of one."""
+        """Returns the elements of a list, or a single value in place of one."""
         return self.elements() if isinstance(self.choose().written, list) else [self]
 
     def arguments(self, *counts: int) -> list[Value]:
-        """The elements of a list of one of these lengths, or of any. None is evaluated."""
+        """Returns the elements of a list without evaluating them. Its length must be one of `counts`, if any are
+        given."""
         found = self._list()
         if counts and len(found) not in counts:
             raise self.refuse(f"must be a list of {counts[0]} values")
@@ -108,7 +112,7 @@ class Value:
         return self.choose().written is not None
 
     def choose(self) -> Value:
-        """With its outermost functions applied."""
+        """Returns the value with its outermost functions applied."""
         if isinstance(self.written, syntax.Repeated):
             raise self.refuse(self.written.reason)
         if not (isinstance(self.written, dict) and len(self.written) == 1):
@@ -129,7 +133,7 @@ class Value:
         return known
 
     def resolve(self) -> Any:
-        """With all functions applied, as plain JSON."""
+        """Returns the value with all functions applied, as plain JSON."""
         chosen = self.choose()
         if isinstance(chosen.written, dict | list):
             parts = dict(enumerate(chosen._list())) if isinstance(chosen.written, list) else chosen.members()
@@ -147,7 +151,7 @@ class Value:
         return chosen.written
 
     def text(self, default: str | None = None) -> str:
-        """Without a default, it is required."""
+        """Resolves a single value to text. Without a default, it is required."""
         value = self.resolve()
         if isinstance(value, dict | list):
             raise self.refuse("must be a single value")
@@ -158,7 +162,7 @@ class Value:
         return default
 
     def document(self) -> str:
-        """A single value as text, and anything else as JSON."""
+        """Returns a single value as text, and anything else as JSON."""
         value = self.resolve()
         return json.dumps(value, ensure_ascii=False) if isinstance(value, dict | list) else self.text("")
 
@@ -173,7 +177,8 @@ class Value:
         return text.lower() == "true"
 
     def mentions(self, pattern: str) -> bool:
-        """Whether it is found in any key or text, as written. A key that is written twice may hide it."""
+        """Returns whether the pattern is found in any key or text, as written. A key that is written twice may hide
+        it."""
         if isinstance(self.written, dict | list):
             parts = [*self.written, *self.written.values()] if isinstance(self.written, dict) else self.written
             return any(Value(self.template, one, self.place).mentions(pattern) for one in parts)
@@ -200,8 +205,9 @@ class Value:
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """`definition` has the condition and the metadata; for a resource that SAM implies, it is that of its owner, and
-    `conditions` are further ones, which resolve to true or false."""
+    """Describes one resource of a template, such as a queue or a function. `definition` has the condition and the
+    metadata; for a resource that SAM implies, it is that of its owner, and `conditions` are further ones, which resolve
+    to true or false."""
 
     id: str
     type: str
@@ -210,13 +216,13 @@ class Resource:
     conditions: tuple[Value, ...] = ()
 
     def exists(self) -> bool:
-        """Whether its conditions hold."""
+        """Returns whether its conditions hold."""
         named = self.definition["Condition"]
         own = [partial(named.template.holds, named)] if named.is_present() else []
         return not named.template.find_outcome(False, [*own, *(one.switch for one in self.conditions)])
 
     def name(self) -> str:
-        """Of a queue, topic or function. Without one of its own, it has its logical id."""
+        """Returns the name of a queue, topic or function. Without one of its own, it has its logical id."""
         if own := self.properties[_NAMES[self.type]].text(""):
             return own
         suffix = ".fifo" if self.properties["FifoQueue" if self.type == QUEUE else "FifoTopic"].switch() else ""
@@ -227,8 +233,9 @@ class Resource:
 
 
 class Template:
-    """A template in a stack. A given value also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`,
-    `AWS::StackName`, `import:NAME` or `resolve:ssm:NAME`."""
+    """Parses a template, and evaluates its parameters, conditions and intrinsic functions for a stack. A given value
+    also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`, `AWS::StackName`, `import:NAME` or
+    `resolve:ssm:NAME`."""
 
     def __init__(self, text: str, stack: Stack) -> None:
         self.stack = stack
@@ -258,7 +265,8 @@ class Template:
                 raise ValueError(f"it has no parameter {name}; it has {', '.join(self._parameters) or 'none'}")
 
     def gather(self, reads: Iterable[Callable[[], T]]) -> list[T]:
-        """The results of all. Goes on after Unresolved, and then raises one that names all that is lacking."""
+        """Calls all the functions, and returns their results. Goes on after Unresolved, and then raises one that names
+        all that is lacking."""
         results, errors = [], []
         for read in reads:
             try:
@@ -269,7 +277,7 @@ class Template:
         return results
 
     def find_outcome(self, outcome: bool, tests: Iterable[Callable[[], bool]]) -> bool:
-        """Whether any test has this outcome. If one has, the others may be unknown."""
+        """Returns whether any test has this outcome. If one has, the others may be unknown."""
         errors = []
         for test in tests:
             try:
@@ -284,7 +292,7 @@ class Template:
         return f"arn:aws:{service}:{self.stack.region}:{self.stack.account}:{name}"
 
     def get_given(self, name: str, user: Value, kind: type[Unresolved] = Unresolved) -> str:
-        """A value that only the user can supply."""
+        """Returns a value that only the user can supply."""
         if name not in self.stack.parameters:
             raise kind(missing={name: user.place})
         user.spend(len(self.stack.parameters[name]))
@@ -357,7 +365,8 @@ class Template:
         raise kind(*dict.fromkeys(reason for one in errors for reason in one.reasons), missing=missing)
 
     def _test(self, condition: Value) -> bool:
-        """SAM's translator wraps some names in `Condition` twice."""
+        """Evaluates a condition that is written out or named. SAM's translator wraps some names in `Condition`
+        twice."""
         named = condition
         while isinstance(named.written, dict) and "Condition" in named.written:
             named = named["Condition"]
@@ -385,7 +394,7 @@ class Template:
         return options[0]["DefaultValue"] if found.written is None else found
 
     def _refer(self, name: str, user: Value) -> object:
-        """`name` is that of a parameter or a resource, or `resource.attribute`."""
+        """Resolves a `Ref` or an `Fn::GetAtt`. `name` is that of a parameter or a resource, or `resource.attribute`."""
         if name in self._parameters:
             return self._follow(name, user, lambda: self._read_parameter(name, user))
         if name.startswith("AWS::"):
@@ -406,13 +415,14 @@ class Template:
         return known.get(attribute) or self.get_given(name, user, OtherService)
 
     def _may_be_implied(self, logical_id: str) -> bool:
-        """SAM names what it adds, such as a function's role, after its owner."""
+        """Returns whether SAM may add a resource with this id. SAM names what it adds, such as a function's role, after
+        its owner."""
         self.root.spend(len(self.resources))
         owners = [one.id for one in self.resources.values() if one.type.startswith("AWS::Serverless::")]
         return bool(owners) and logical_id.startswith((*owners, "Serverless"))
 
     def _describe(self, resource: Resource) -> dict[str, str]:
-        """Its attributes; "" is what `Ref` gives."""
+        """Returns a resource's attributes by name. The empty name has what `Ref` gives."""
         if resource.type in ("AWS::Lambda::Alias", "AWS::Lambda::Version"):
             function = parse_function_name(resource.properties["FunctionName"].text())
             arn = self.build_arn("lambda", f"function:{function}:{resource.properties['Name'].text('1')}")
@@ -466,5 +476,5 @@ class Template:
 
 
 def parse_function_name(reference: str) -> str:
-    """From a name or an ARN, with or without an alias."""
+    """Extracts a function's name from a name or an ARN, with or without an alias."""
     return reference.rpartition(":function:")[2].partition(":")[0]
