@@ -9,7 +9,8 @@ __all__ = ["TIMEOUT_S", "CallFailed", "Client", "client_of", "endpoint_of"]
 
 
 class Client(client.Client):
-    """As released: it reads no environment, repeats no call, and calls only the endpoint."""
+    """Keeps the behaviour of the client that was released under this name: it reads no environment, repeats no call,
+    and calls only the endpoint."""
 
     def __init__(
         self, endpoint: str, *, region: str = "us-east-1", keys: Keys | None = None, ca_file: str = ""

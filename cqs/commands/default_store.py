@@ -1,4 +1,4 @@
-"""For commands that open the store themselves, where a forgotten --data-dir selects the wrong one."""
+"""Warns when a forgotten --data-dir makes a command open another store than the server's."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from cqs.store.backend import Backend
 
 
 def warn_of_other_store(loaded: Loaded[Config], backend: Backend) -> bool:
-    """Warns if nothing names a data directory, and the running server does not use the default. True if it warned."""
+    """Warns if nothing names a data directory, and the running server does not use the default. Returns whether it
+    warned."""
     found = check_same_store(loaded, backend) if loaded.origins["data_dir"] == "default" else None
     if found is not None:
         click.echo(f"cqs: {found.text}; {found.to_do}", err=True)

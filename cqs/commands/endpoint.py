@@ -16,7 +16,7 @@ from cqs.client.options import find_endpoint
 
 
 def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> str:
-    """The server's endpoint, as described above. Raises ConfigError for wrong settings."""
+    """Returns the server's endpoint, as described above. Raises ConfigError for wrong settings."""
     if endpoint := given or find_endpoint(environ):
         return endpoint
     from cqs.config.load import load
@@ -27,13 +27,14 @@ def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> s
 
 
 def client_of(given: str | None, environ: Mapping[str, str] = os.environ, kind: type[Client] = Client) -> Client:
-    """A client for the server that flag and environment select. It creates no mistyped queue and looks for no other
-    node. A plain `Client` repeats no call, so that a command fails at once. Raises ConfigError for unusable values."""
+    """Returns a client for the server that flag and environment select. It creates no mistyped queue and looks for no
+    other node. A plain `Client` repeats no call, so that a command fails at once. Raises ConfigError for unusable
+    values."""
     return kind(endpoint_of(given, environ), attempts=1, auto_create=False, zero_hop=False, environ=environ)
 
 
 def read_target_environ() -> dict[str, str]:
-    """The environment for the second server of a command: a variable TO_AWS_… replaces AWS_…."""
+    """Returns the environment for the second server of a command: a variable TO_AWS_… replaces AWS_…."""
     environ = dict(os.environ)
     if "TO_AWS_ACCESS_KEY_ID" in environ:
         environ.pop("AWS_SESSION_TOKEN", None)

@@ -21,7 +21,7 @@ _USUAL_SETTINGS = ("port", "data_dir")
 
 
 class SettingsCommand(click.Command):
-    """A command that takes all settings. Its help shows its own options, and then the usual settings."""
+    """Shortens the help of a command that takes all settings to its own options and the usual settings."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         of_settings = {name for setting in settings() for name in _name_options(setting)}
@@ -40,7 +40,7 @@ class SettingsCommand(click.Command):
 
 
 class ServeCommand(SettingsCommand):
-    """Its help shows all settings, by section."""
+    """Shows all settings in a command's help, by section."""
 
     def format_settings(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         for section, schema in sections(Config):
@@ -61,7 +61,8 @@ def with_settings(function: C) -> C:
 
 
 def load_settings(given: Mapping[str, object], environ: Mapping[str, str] = os.environ) -> Loaded[Config]:
-    """The settings from the options added by `with_settings`, the environment and the file. Raises ConfigError."""
+    """Returns the settings from the options added by `with_settings`, the environment and the file. Raises
+    ConfigError."""
     flags = {
         name: ",".join(value) if isinstance(value, tuple) else value for name, value in given.items() if value != ()
     }

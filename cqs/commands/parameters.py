@@ -25,7 +25,7 @@ _IN_SECONDS = [name for name, one in ATTRIBUTES.items() if one.kind.unit == SECO
 
 
 class Seconds(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.3
-    """Seconds, as a number or with a unit: 300, 5m. `number` says which numbers are valid."""
+    """Parses seconds, as a number or with a unit: 300, 5m. `number` says which numbers are valid."""
 
     name = "duration"
 
@@ -57,8 +57,8 @@ def read_attributes(given: Sequence[str]) -> dict[str, str]:
 
 
 def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
-    """As `read_attributes`. Also, `-` stands for standard input, numbers may have a unit, and a policy that is no JSON
-    raises InvalidParameterValue with the position."""
+    """Parses the `--attribute` options of a queue or topic, as `read_attributes` does. Also, `-` stands for standard
+    input, numbers may have a unit, and a policy that is no JSON raises InvalidParameterValue with the position."""
     attributes = read_attributes(given)
     for name, value in attributes.items():
         if value == STDIN:
@@ -72,8 +72,8 @@ def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
 
 
 def read_policy(name: str, given: str) -> str:
-    """As `read_document`, for the attribute of this name. Raises InvalidParameterValue, with the position, if it is no
-    JSON."""
+    """Reads the policy for the attribute of this name, as `read_document` does. Raises InvalidParameterValue, with the
+    position, if it is no JSON."""
     return _check_policy(name, read_document(given))
 
 
@@ -86,8 +86,8 @@ def _check_policy(name: str, value: str) -> str:
 
 
 def read_document(given: str) -> str:
-    """The text itself, or that of `file://PATH`, or for `-` of standard input. Faulty JSON keeps the space before
-    it, which counts in the position of the mistake."""
+    """Returns the text itself, or that of `file://PATH`, or for `-` of standard input. Faulty JSON keeps the space
+    before it, which counts in the position of the mistake."""
     if given != STDIN:
         return _read_value(given)
     text = decode_text(sys.stdin.buffer.read(), STDIN_NAME).rstrip()
@@ -95,8 +95,8 @@ def read_document(given: str) -> str:
 
 
 def read_body(given: str | None) -> str:
-    """For None or `-`, standard input. A body is a payload: UTF-8 stays byte for byte, with its byte order mark and
-    line ends."""
+    """Returns the given body, or standard input for None or `-`. A body is a payload: UTF-8 stays byte for byte, with
+    its byte order mark and line ends."""
     if given is not None and given != STDIN:
         return given
     data = sys.stdin.buffer.read()
@@ -117,7 +117,7 @@ def _read_value(value: str) -> str:
 
 
 def read_words(given: Sequence[str]) -> list[str]:
-    """Ids or handles; `-` stands for those on standard input, separated by spaces or lines."""
+    """Returns the given ids or handles; `-` stands for those on standard input, separated by spaces or lines."""
     words = [word for word in given if word != STDIN]
     if STDIN in given:
         words += [word for line in read_lines(sys.stdin.buffer, STDIN_NAME) for word in line.split()]

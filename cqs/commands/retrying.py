@@ -53,6 +53,7 @@ class RetryingClient(Client):
 
 
 def _is_not_implemented(action: str, error: CallFailed) -> bool:
-    """moto answers an action that it lacks with a bare 500. Those of CQS have a code."""
+    """Returns whether the error means that the server lacks the action. moto answers an action that it lacks with a
+    bare 500. Those of CQS have a code."""
     is_bare = error.status == HTTPStatus.INTERNAL_SERVER_ERROR and not error.code
     return error.status == HTTPStatus.NOT_IMPLEMENTED or (is_bare and action == "ExportMessages")

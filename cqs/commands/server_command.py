@@ -21,7 +21,7 @@ NOT_FOUND, INTERRUPTED = 3, 130
 
 
 class Session:
-    """A client and the chosen output format."""
+    """Gives a command its client, and prints its results in the chosen format."""
 
     def __init__(self, client: Client, form: str) -> None:
         self.client = client
@@ -49,7 +49,7 @@ class Session:
         click.echo(escape_json(json.dumps(value, indent=2, ensure_ascii=False)))
 
     def show_json_list(self, values: Iterable[object]) -> None:
-        """As `show_json`, one value at a time. After an error the list stays open, so that nothing parses it."""
+        """Prints a JSON list, one value at a time. After an error the list stays open, so that nothing parses it."""
         before = "["
         for value in values:
             text = json.dumps([value], indent=2, ensure_ascii=False).removeprefix("[").removesuffix("\n]")
@@ -59,13 +59,13 @@ class Session:
 
 
 def retrying_command(function: Callable[..., None]) -> click.Command:
-    """A `server_command` that waits for a busy server."""
+    """Makes a `server_command` that waits for a busy server."""
     return server_command(function, RetryingClient)
 
 
 def server_command(function: Callable[..., None], kind: type[Client] = Client) -> click.Command:
-    """A command whose function gets a Session first. Its docstring is the help, and its options are declared below the
-    decorator."""
+    """Makes a command whose function gets a Session first. Its docstring is the help, and its options are declared
+    below the decorator."""
 
     @click.option(
         "--endpoint",
@@ -98,7 +98,7 @@ def list_last(command: click.Command, *shared: str) -> click.Command:
 
 
 def with_epilog(text: str) -> Callable[[click.Command], click.Command]:
-    """A decorator that adds text to a command's help, below the options."""
+    """Returns a decorator that adds text to a command's help, below the options."""
 
     def add(command: click.Command) -> click.Command:
         command.epilog = text
@@ -108,15 +108,15 @@ def with_epilog(text: str) -> Callable[[click.Command], click.Command]:
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Columns of minimal width. Numbers, and the titles of numeric columns, are right-aligned. Control characters are
-    escaped."""
+    """Formats rows as columns of minimal width. Numbers, and the titles of numeric columns, are right-aligned. Control
+    characters are escaped."""
     found = [list(row) for row in rows]
     columns = [_column(title, [row[place] for row in found]) for place, title in enumerate(titles)]
     return "\n".join("  ".join(line).rstrip() for line in zip(*columns, strict=True))
 
 
 def _column(title: str, values: Sequence[object]) -> list[str]:
-    """Title and cells, padded to one width."""
+    """Returns a column's title and cells, padded to one width."""
     is_right = [_is_number(value) for value in values]
     cells = [title, *map(escape_cell, values)]
     width = max(map(len, cells))

@@ -28,23 +28,23 @@ def command(session: Session, is_over: bool) -> None:
     """
     if len(split_endpoints(session.client.endpoint)) > 1:
         raise click.UsageError("the endpoint names several servers; give --endpoint the URL of the one to drain")
-    told = session.client.call("DrainNode", Draining=not is_over)
-    if name := told.get("ActiveServer"):
-        active = _wait_for_other(session.client, name, told.get("ActiveUrl")) if told["Draining"] else name
-        done = "has handed over" if told["Draining"] else "stands by already"
-        session.report(told, f"{session.client.endpoint} {done}; {active} is active")
+    answer = session.client.call("DrainNode", Draining=not is_over)
+    if name := answer.get("ActiveServer"):
+        active = _wait_for_other(session.client, name, answer.get("ActiveUrl")) if answer["Draining"] else name
+        done = "has handed over" if answer["Draining"] else "stands by already"
+        session.report(answer, f"{session.client.endpoint} {done}; {active} is active")
         return
-    workers = f" ({counted(told['Workers'], 'worker')})" if told["Workers"] > 1 else ""
-    answered = counted(told["AnsweredReceives"], "waiting receive")
+    workers = f" ({counted(answer['Workers'], 'worker')})" if answer["Workers"] > 1 else ""
+    answered = counted(answer["AnsweredReceives"], "waiting receive")
     if is_over:
         text = f"{session.client.endpoint} is back in service{workers}"
     else:
         text = f"{session.client.endpoint} is draining{workers}: {answered} answered"
-    session.report(told, text)
+    session.report(answer, text)
 
 
 def _wait_for_other(client: Client, former: str, url: str | None) -> str:
-    """The name of the server that has taken over. Raises CallFailed, ClickException."""
+    """Returns the name of the server that has taken over. Raises CallFailed, ClickException."""
     until_s = time.monotonic() + WAIT_S_MAX
     while time.monotonic() < until_s:
         try:

@@ -98,7 +98,7 @@ def show() -> None:
 
 
 def _parse_hosts(texts: tuple[str, ...]) -> tuple[tuple[str, ...], int | None]:
-    """The hosts, and their port if one is given."""
+    """Returns the hosts, and their port if one is given."""
     if not texts:
         return (), None
     try:

@@ -31,7 +31,7 @@ creates a store in the default directory, and says so."""
 
 
 class IdentitySession:
-    """What a command works with: where it acts, and the output format."""
+    """Gives a command of `cqs user` or `cqs key` its target, and prints its results in the chosen format."""
 
     def __init__(self, target: Target, form: str) -> None:
         self.call = target
@@ -47,7 +47,7 @@ class IdentitySession:
 
 
 def cells(shown: Mapping[str, object]) -> list[object]:
-    """The cells of a table row."""
+    """Returns the cells of a table row."""
     return [_cell(value) for value in shown.values()]
 
 
@@ -60,15 +60,15 @@ def _cell(value: object) -> object:
 
 
 def moment(at_ms: int) -> str:
-    """ISO 8601 to the second, in UTC."""
+    """Formats a time as iSO 8601 to the second, in UTC."""
     return datetime.fromtimestamp(at_ms / 1_000, UTC).isoformat(timespec="seconds")
 
 
 def identity_command(
     group: click.Group, name: str, help_text: str, *, is_first: bool = False
 ) -> Callable[[Change], click.Command]:
-    """A decorator for a command of the group whose function gets a session first. Its options are declared above it as
-    usual. `is_first`: it creates the data directory if there is none yet; without, that is refused."""
+    """Returns a decorator for a command of the group whose function gets a session first. Its options are declared
+    above it as usual. With `is_first`, it creates the data directory if there is none yet; without, that is refused."""
 
     def made(function: Change) -> click.Command:
         @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
@@ -101,7 +101,7 @@ def identity_command(
 
 
 def confirmed_password(is_from_input: bool) -> str:
-    """A password typed twice at a terminal, or the first line of standard input."""
+    """Returns a password typed twice at a terminal, or the first line of standard input."""
     if is_from_input:
         return sys.stdin.readline().rstrip("\r\n")
     if not _is_terminal():

@@ -46,13 +46,15 @@ _REFUSED = 403
 
 
 class Target(Protocol):
+    """Performs actions on users and keys, through a server or directly in its store."""
+
     def __call__(self, request: Shape, result: type[T]) -> T:
         """Performs the action whose input this is. Raises NoSuchIdentity, or another CqsError that says why not."""
 
 
 def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_create: bool) -> Target:
-    """`flags`: those that give settings. `may_create`: a missing data directory is no error. Raises ConfigError,
-    CannotStart, click.UsageError."""
+    """Returns where a command acts, by the order above. `flags` are those that give settings. With `may_create`, a
+    missing data directory is no error. Raises ConfigError, CannotStart, click.UsageError."""
     from cqs.commands.default_store import warn_of_other_store
     from cqs.runtime.backends import build_backend
 
@@ -103,7 +105,8 @@ class _Endpoint:
 
 
 def _checks_signatures(server: _Endpoint) -> bool:
-    """If not, `cqs user add` is meant for a server that is yet to be started."""
+    """Returns whether a server that checks signatures answers at the endpoint. If not, `cqs user add` is meant for a
+    server that is yet to be started."""
     try:
         server(ListUsersRequest(), Output)
     except CallFailed as error:
@@ -173,7 +176,7 @@ def _name_action(request: Shape) -> str:
 
 
 def _name_system_user() -> str:
-    """For the change log; under `sudo`, the one who called it."""
+    """Returns the system user's name for the change log. Under `sudo`, that is the user who called it."""
     with suppress(KeyError, OSError):  # A container's user may have no name.
         return os.environ.get("SUDO_USER") or getpass.getuser()
     return f"uid {os.getuid()}"

@@ -28,7 +28,7 @@ from cqs.util.text import decode_text
 
 
 class _RoleName(click.Choice[str]):
-    """A role's name, in any case, with hyphen or underscore: files and policies use `read_only`."""
+    """Parses a role's name, in any case, with hyphen or underscore: files and policies use `read_only`."""
 
     def __init__(self) -> None:
         super().__init__([role.value for role in Role])
@@ -94,7 +94,7 @@ def add(
 
 @identity_command(command, "list", "List users.")
 def list_users(session: IdentitySession) -> None:
-    shown = [_shown(user) for user in session.call(shapes.ListUsersRequest(), shapes.ListUsersResult).users]
+    shown = [_describe_user(user) for user in session.call(shapes.ListUsersRequest(), shapes.ListUsersResult).users]
     session.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
 
 
@@ -180,11 +180,11 @@ def _change(session: IdentitySession, request: Shape) -> None:
     done = session.call(request, shapes.UserResult)
     for text in done.warnings:
         click.echo(f"cqs: warning: {escape_text(text)}", err=True)
-    shown = _shown(done.user)
+    shown = _describe_user(done.user)
     session.show(shown, list(shown), [cells(shown)])
 
 
-def _shown(user: shapes.UserEntry) -> dict[str, object]:
+def _describe_user(user: shapes.UserEntry) -> dict[str, object]:
     return {
         "user": user.user_name,
         "account": user.account,

@@ -68,7 +68,7 @@ def _peek(client: Client, url: str, count: int, filters: dict[str, Any]) -> Iter
 
 
 def _show(session: Session, messages: Iterable[dict[str, Any]], *, is_detailed: bool) -> None:
-    """Keeps no whole body."""
+    """Prints the messages as a table or as JSON, without collecting whole bodies in memory."""
     if session.is_json:
         session.show_json_list(messages)
         return

@@ -65,7 +65,7 @@ def _is_screen() -> bool:
 
 
 def _is_paused(session: Session, url: str) -> bool:
-    """Tells by the queue's tag, if the user may read it."""
+    """Returns whether the queue's tag shows a pause, or False if the tags can't be read."""
     try:
         tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     except CallFailed:

@@ -44,18 +44,18 @@ def command(
     """
     source = session.client.queue_arn(queue)
     if is_listing:
-        _show(session, _tasks(session, source))
+        _show(session, _list_tasks(session, source))
     elif is_cancelling:
         _cancel(session, source)
     else:
-        started = _started(session, source, None if target is None else session.client.queue_arn(target), rate)
+        started = _start_task(session, source, None if target is None else session.client.queue_arn(target), rate)
         if is_waiting:
             _wait(session, source)
         else:
             session.report(started, started["TaskHandle"])
 
 
-def _started(session: Session, source: str, destination: str | None, rate: int | None) -> dict[str, Any]:
+def _start_task(session: Session, source: str, destination: str | None, rate: int | None) -> dict[str, Any]:
     try:
         return session.client.call(
             "StartMessageMoveTask", SourceArn=source, DestinationArn=destination, MaxNumberOfMessagesPerSecond=rate
@@ -66,12 +66,12 @@ def _started(session: Session, source: str, destination: str | None, rate: int |
         raise error.hinted("no queue names it in its RedrivePolicy (`cqs set QUEUE` shows that)") from error
 
 
-def _tasks(session: Session, source: str) -> list[dict[str, Any]]:
+def _list_tasks(session: Session, source: str) -> list[dict[str, Any]]:
     return list(session.client.call("ListMessageMoveTasks", SourceArn=source, MaxResults=10)["Results"])
 
 
 def _cancel(session: Session, source: str) -> None:
-    tasks = _tasks(session, source)
+    tasks = _list_tasks(session, source)
     handles = [task["TaskHandle"] for task in tasks if task.get("TaskHandle")]
     if not handles and any(task["Status"] == "CANCELLING" for task in tasks):
         raise CallFailed("the move task of this queue is being cancelled already; --list shows when it has ended")
@@ -83,7 +83,7 @@ def _cancel(session: Session, source: str) -> None:
 
 def _wait(session: Session, source: str) -> None:
     with showing_progress() as show:
-        while (task := _tasks(session, source)[0])["Status"] in ("RUNNING", "CANCELLING"):
+        while (task := _list_tasks(session, source)[0])["Status"] in ("RUNNING", "CANCELLING"):
             moved, total = task["ApproximateNumberOfMessagesMoved"], task.get("ApproximateNumberOfMessagesToMove", "?")
             show(f"moved {moved} of {total}")
             time.sleep(POLL_S)

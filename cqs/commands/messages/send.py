@@ -103,7 +103,8 @@ def _report(session: Session, sent: Mapping[str, Any], what: str) -> None:
 
 
 def _read_lines(source: IO[bytes], name: str, line_format: LineFormat) -> Iterator[Line]:
-    """A file is read through once beforehand, so that it is refused before anything is sent. A pipe can't be."""
+    """Parses the input into one message for each line. A file is read through once beforehand, so that it is refused
+    before anything is sent. A pipe can't be."""
     if source.seekable() and not source.isatty():
         start = source.tell()
         deque(parse_lines(read_lines(source, name), line_format), maxlen=0)
@@ -135,7 +136,7 @@ def _send_lines(
 
 
 def _to_entry(line: Line, common: Mapping[str, Any], dedup_id: str | None) -> dict[str, Any]:
-    """What the line says takes precedence over the options."""
+    """Returns a line as an entry of SendMessageBatch. What the line says takes precedence over the options."""
     message = line.message
     options = {**common, "MessageDeduplicationId": f"{dedup_id}{line.number}" if dedup_id else None}
     attributes = (common["MessageAttributes"] or {}) | {one.name: _to_value(one) for one in message.attributes}

@@ -120,7 +120,7 @@ def command(
 
 
 def _read_parameters(given: Sequence[str]) -> dict[str, str]:
-    """As `cqs serve` reads its flag of this name."""
+    """Parses --template-parameters as `cqs serve` does."""
     (setting,) = (one for one in settings() if one.name == "template_parameters")
     try:
         return parse_parameters(cast("Sequence[str]", setting.kind.read(",".join(given))))

@@ -172,7 +172,8 @@ class _Worker:
             self._stop()
 
     def _on_blocked(self) -> None:
-        """Its jobs are not given back, so that one which does this to every worker ends as a dead letter."""
+        """Ends the process when its event loop is stuck. Its jobs are not given back, so that one which does this to
+        every worker ends as a dead letter."""
         lifetime.call_later(1, lambda: os._exit(1))  # the log may be what the loop waits for
         faulthandler.dump_traceback(2)
         log_failure("worker_stuck", reason="its event loop does not turn, so the worker exits; its stacks are above")

@@ -64,12 +64,12 @@ def add_fifo_suffix(name: str) -> str:
 
 
 def _of_type(name: str) -> dict[str, str]:
-    """The attribute that the name implies."""
+    """Returns the attribute that the name implies."""
     return {"FifoQueue": "true"} if name.endswith(".fifo") else {}
 
 
 def find_or_create(client: Client, queue: str) -> str:
-    """The queue's URL. One that is given by URL or ARN must exist."""
+    """Returns a queue's URL, and creates the queue if it is missing. One that is given by URL or ARN must exist."""
     if not QUEUE_NAME.fullmatch(queue):
         return client.queue_url(queue)
     return str(client.call("CreateQueue", QueueName=queue, Attributes=_of_type(queue) or None)["QueueUrl"])

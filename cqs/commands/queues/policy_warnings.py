@@ -11,7 +11,8 @@ from cqs.commands.server_command import Session
 
 
 def warn_of_policy(session: Session, url: str, attributes: Mapping[str, str]) -> None:
-    """Says nothing to a caller who may not read the queue's ARN."""
+    """Prints the warnings about the Policy among these attributes. Says nothing to a caller who may not read the
+    queue's ARN."""
     if policy := attributes.get("Policy"):
         with suppress(CallFailed):
             session.warn(*check_resource_policy(policy, session.client.queue_arn(url)))

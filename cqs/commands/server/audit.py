@@ -25,6 +25,8 @@ def command() -> None:
 
 
 def _add_job(name: str, summary: str) -> None:
+    """Adds a subcommand that replaces this process with the Spark job of the same name."""
+
     @command.command(name, help=summary, add_help_option=False, context_settings={"ignore_unknown_options": True})
     @click.argument("words", nargs=-1, type=click.UNPROCESSED)
     def run(words: tuple[str, ...]) -> None:

@@ -79,7 +79,8 @@ def _keep_previous(file: Path) -> None:
 
 
 def _list_damaged_keys(contents: BackupContents, master: Cipher) -> list[Wrapped]:
-    """Without its master key, a key counts as damaged if it is an altered copy of one in the last backup."""
+    """Returns the backup's encrypted keys that are damaged. Without its master key, a key counts as damaged if it is an
+    altered copy of one in the last backup."""
     before = list_all_keys(contents.replaced) if contents.replaced else []
     originals = {part: key for key in before for part in list_unique_parts(key.record)}
     return [
@@ -96,20 +97,22 @@ def _check_keys(contents: BackupContents, master: Cipher, *, is_allowed: bool) -
         names.append(counted(contents.damaged_identities, "unreadable record"))
     if not names:
         return
-    told = f"Stored users or keys are damaged: {', '.join(names)}"
+    problem = f"Stored users or keys are damaged: {', '.join(names)}"
     if contents.replaced is not None:
         data_keys = set(list_data_keys(contents.identities))
         if data_keys.intersection(damaged) or len(data_keys) < len(contents.replaced.data_keys):
             raise CqsError(
-                f"{told}. Nothing was replaced, since messages can't be read without their data key. If the server "
+                f"{problem}. Nothing was replaced, since messages can't be read without their data key. If the server "
                 "still runs, save them with `cqs export` before it stops."
             )
     if not is_allowed:
-        raise CqsError(f"{told}. Nothing was replaced; --allow-damaged goes on with the rest.")
-    click.echo(f"cqs: {told}.", err=True)
+        raise CqsError(f"{problem}. Nothing was replaced; --allow-damaged goes on with the rest.")
+    click.echo(f"cqs: {problem}.", err=True)
 
 
 def check_damage(contents: BackupContents, master: Cipher, *, is_allowed: bool) -> None:
+    """Raises CqsError for a damaged backup. With `is_allowed`, it does so only if a data key would be lost with the
+    backup that is replaced."""
     if contents.fault and not is_allowed:
         raise CqsError(f"{contents.fault}. Nothing was replaced; --allow-damaged goes on with what can be read.")
     if contents.fault:

@@ -87,7 +87,8 @@ def _choose_regions(default: str) -> dict[str, str]:
 
 
 def _examine(endpoint: str, environ: Mapping[str, str], is_open: bool) -> tuple[bool, str]:
-    """Whether the server accepts any key (`is_open` if it does not say), and what a client lacks; "" = nothing."""
+    """Returns whether the server accepts any key (`is_open` if it does not say), and what a client lacks, if
+    anything."""
     failure = _try(endpoint, {"AWS_CA_BUNDLE": environ.get("AWS_CA_BUNDLE", "")})
     if failure is None:
         return True, ""

@@ -37,7 +37,7 @@ def _with_location(inner: Callable[..., None]) -> Callable[..., None]:
 
 
 def _in_folder(inner: Callable[..., None]) -> Callable[..., None]:
-    """A command on the journal's folder, whose options may be given before the command's name, too."""
+    """Makes a command on the journal's folder, whose options may be given before the command's name, too."""
 
     @_with_location
     @wraps(inner)
@@ -131,7 +131,8 @@ def prune_files(folder: Path, keep: str) -> None:
 
 
 def _is_open(file: JournalFile) -> bool:
-    """A file that is being written is newer than finished ones, whatever the clock was when those began."""
+    """Returns the sort key that puts open files last. A file that is being written is newer than finished ones,
+    whatever the clock was when those began."""
     return not file.is_finished
 
 
@@ -145,15 +146,15 @@ def _refuse_missing(folder: Path) -> None:
 
 
 def _refuse_parent(folder: Path) -> None:
-    """A data directory is not the journal that is in it."""
+    """Raises CannotStart if the folder is a data directory, given in place of the journal inside it."""
     inside = folder / "journal"
     if inside.is_dir() and not find_files(folder):
         raise CannotStart(f"{folder} has no journal files: name {inside}, which is in it.")
 
 
 def _shown(raw: bytes, count: int) -> tuple[list[str], int]:
-    """The last events, and the offset after the last complete line of text. Lines are in the order of their last
-    events, so those before the first wanted event are not read."""
+    """Returns the last events, and the offset after the last complete line of text. Lines are in the order of their
+    last events, so those before the first wanted event are not read."""
     found: list[Line] = []
     end = raw.rfind(b"\n") + 1
     for text in reversed(raw[:end].splitlines()):
@@ -169,8 +170,8 @@ def _last(lines: list[Line], count: int) -> list[Line]:
 
 
 def _parse_events(text: bytes) -> list[Line]:
-    """The events of a line of text. None for an invalid one, such as a fragment left by a crash, and no keep-alive
-    events."""
+    """Returns the events of a line of text, without keep-alives. An invalid line, such as a fragment left by a crash,
+    has none."""
     try:
         return [line for line in decode_events(text) if line.event is not EventName.ALIVE]
     except msgspec.DecodeError:
@@ -186,7 +187,8 @@ def _text_of(line: Line) -> str:
 
 
 def _find_ends(found: list[JournalFile], read: int) -> dict[Path, int | None]:
-    """By name, where each file ends that was found: `read` is the offset in the latest one. None: it is finished."""
+    """Returns by name the offset from which to follow each file, or None for a finished one. `read` is the offset in
+    the latest file."""
     ends = {
         _name_of(file): None if file.is_finished else _shown(text_of_file(file, 0).raw, 0)[1] for file in found[:-1]
     }
@@ -209,5 +211,5 @@ def _followed(folder: Path, ends: dict[Path, int | None]) -> Iterator[str]:
 
 
 def _name_of(file: JournalFile) -> Path:
-    """The same before and after it is finished."""
+    """Returns a name for the file that is the same before and after it is finished."""
     return file.path.with_suffix("")

@@ -71,7 +71,7 @@ def _server(stats: Mapping[str, Any]) -> str:
 
 
 def _home(stats: Mapping[str, Any]) -> list[list[object]]:
-    """If the store has several data centres: the queue's home, and this node's own."""
+    """Returns rows for the queue's home data centre and this node's own, if the store has several."""
     rows: list[list[object]] = []
     if "Home" in stats:
         rows.append(["home data centre", stats["Home"].get("DataCenter") or "none yet"])
@@ -81,6 +81,6 @@ def _home(stats: Mapping[str, Any]) -> list[list[object]]:
 
 
 def _ms(seconds: float) -> float:
-    """Milliseconds with six significant digits."""
+    """Converts seconds to milliseconds with six significant digits."""
     number = float(f"{seconds * 1_000:g}")
     return int(number) if number.is_integer() else number

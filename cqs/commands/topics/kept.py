@@ -77,7 +77,8 @@ def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
 
 
 def _list_troubled(session: Session, topic: str) -> Iterator[dict[str, object]]:
-    """How many copies are kept for a pending webhook is not known."""
+    """Yields the subscriptions that have kept copies or can't deliver. How many copies are kept for a pending webhook
+    is not known."""
     client, topic_arn = session.client, find_topic(session.client, topic)
     listed = list_subscriptions(client, topic_arn)
     webhooks = [] if all(one.arn for one in listed) else list_webhooks(client, topic_arn)

@@ -17,7 +17,8 @@ _QUEUE_URL = re.compile(r"https?://[^/@]+(/[^?]*)?/([0-9]{12}|queue)/[^/?]+/?")
 
 
 def infer_protocol(client: Client, subscriber: str) -> str:
-    """A URL is a queue's if it is at the server, or ends in /ACCOUNT/NAME or /queue/NAME."""
+    """Returns the SNS protocol that a subscriber's form implies. A URL is a queue's if it is at the server, or ends in
+    /ACCOUNT/NAME or /queue/NAME."""
     scheme, separator, _ = subscriber.partition("://")
     if not separator:
         return "email" if "@" in subscriber else SQS
@@ -26,7 +27,7 @@ def infer_protocol(client: Client, subscriber: str) -> str:
 
 
 def find_subscription(client: Client, topic: str, subscriber: str, *, may_ask: bool = False) -> str:
-    """The ARN of its subscription. A queue of another account than the topic's is given by its URL or ARN. Only
+    """Returns the ARN of its subscription. A queue of another account than the topic's is given by its URL or ARN. Only
     Subscribe tells the ARN of a pending one, and that asks its receiver again: so it takes `may_ask`."""
     arn = find_topic(client, topic)
     if subscriber.startswith(f"{arn}:"):
@@ -71,7 +72,8 @@ def take_pending_problem(webhooks: list[Webhook], endpoint: str) -> str:
 
 
 def _ask_for_arn(client: Client, topic_arn: str, subscriber: str, pending: list[Listed]) -> str:
-    """With another password or account than theirs, Subscribe makes one more subscription, which is ended again."""
+    """Subscribes again to learn a pending subscription's ARN. With another password or account, that makes one more
+    subscription, which is ended again."""
     shown, protocol, _ = pending[0]
     if is_masked(subscriber):
         raise CallFailed(f"{shown!r} is not confirmed; give the URL with its password, or use the console")

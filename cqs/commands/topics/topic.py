@@ -253,7 +253,7 @@ def _allow_topic(client: Client, queue: str, topic_arn: str) -> None:
 
 
 def _is_refused(client: Client, subscription_arn: str) -> bool:
-    """Whether the queue's policy keeps the topic out, as far as the server tells."""
+    """Returns whether the queue's policy keeps the topic out, as far as the server tells."""
     with suppress(CallFailed):
         problem: str = client.call("PeekKeptCopies", SubscriptionArn=subscription_arn, MaxResults=0)["Problem"]
         return problem == REFUSING
@@ -261,7 +261,7 @@ def _is_refused(client: Client, subscription_arn: str) -> bool:
 
 
 def _to_row(subscription: SubscriptionEntry, account: str) -> list[str]:
-    """Queues of the topic's account are shown by their names."""
+    """Returns a subscription's cells for `cqs topic show`. Queues of the topic's account are shown by their names."""
     attributes = subscription.attributes
     dead = json.loads(attributes.get("RedrivePolicy", "{}")).get("deadLetterTargetArn", "-")
     queue, dead = (arn.rpartition(f":{account}:")[2] for arn in (subscription.endpoint, dead))

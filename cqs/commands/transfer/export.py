@@ -88,7 +88,7 @@ def _check_replaceable(name: str) -> None:
 
 
 def _is_regular(name: str) -> bool:
-    """Whether the export will be a regular file."""
+    """Returns whether the export will be a regular file."""
     return name != "-" and (os.path.isfile(name) or not os.path.exists(name))
 
 

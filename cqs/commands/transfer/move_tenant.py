@@ -72,7 +72,8 @@ def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool)
 
 
 def _build_target_client(to: str, source_endpoint: str) -> Client:
-    """For the server in the URL, or else the source's. A variable TO_AWS_… replaces AWS_…. Raises ConfigError."""
+    """Returns a client for the server in the URL, or else the source's. A variable TO_AWS_… replaces AWS_…. Raises
+    ConfigError."""
     environ = read_target_environ()
     if "://" not in to:
         return client_of(source_endpoint, environ, RetryingClient)

@@ -17,7 +17,7 @@ from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
 
 
 class ServerRules:
-    """Implements `cqs.transfer.forecast.Rules`."""
+    """Checks exported definitions with the server's own validation code. Implements `cqs.transfer.forecast.Rules`."""
 
     def check_queue(self, line: QueueLine, dead_letter_queue: str) -> None:
         unknown = self.list_unknown_attributes(line)
@@ -32,7 +32,7 @@ class ServerRules:
             raise CqsError(f"it and its dead-letter queue {dead_letter_queue} must both be FIFO, or neither")
 
     def list_unknown_attributes(self, line: QueueLine) -> Collection[str]:
-        """Those that only a server with `lenient_attributes` passes over."""
+        """Returns the attributes that only a server with `lenient_attributes` passes over."""
         switches = () if line.name.endswith(queue_rules.FIFO_SUFFIX) else FIFO_SWITCHES
         given = line.attributes.items()
         return [

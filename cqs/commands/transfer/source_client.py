@@ -33,7 +33,8 @@ class _RenewingClient(RetryingClient):
 
 
 def build_source_client(endpoint: str, profile: str | None, region: str | None) -> RetryingClient:
-    """Raises ConfigError, as do its calls if keys can't be renewed."""
+    """Returns a client for the source, with the keys of the environment or of an AWS profile. Raises ConfigError, as do
+    its calls if keys can't be renewed."""
     amazon = _AMAZON.match(endpoint)
     find_keys, profile_region = None, None
     has_keys = os.environ.get("AWS_ACCESS_KEY_ID") and os.environ.get("AWS_SECRET_ACCESS_KEY")
@@ -52,7 +53,7 @@ def build_source_client(endpoint: str, profile: str | None, region: str | None) 
 
 
 def _ask_botocore(profile: str | None, *, is_needed: bool) -> tuple[Callable[[], Keys] | None, str | None]:
-    """A function that returns the current keys, and the region."""
+    """Returns a function that returns the current keys, and the region."""
     try:
         from botocore.session import Session
     except ImportError as error:
