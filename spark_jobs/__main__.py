@@ -53,7 +53,7 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs")
 
 
 def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit, str]:
-    """The audit, and the path of its report."""
+    """Runs the audit in a new Spark session, and returns its result and the path of its report."""
     check_journal_dirs(options.folders)
     is_remote = needs_spark(options.output, options.compare)
     prepare = partial(prepare_output, options.output, options.compare, [*options.folders, options.data_dir])
@@ -89,7 +89,8 @@ def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
 
 
 def _read_evidence(spark: SparkSession, options: argparse.Namespace, stage: str) -> tuple[Rules, DataFrame | None]:
-    """The assumptions, and what is stored. `stage` is a directory for the copy of a running store."""
+    """Returns the audit's assumptions, and the stored messages if the options name a store. `stage` is a directory for
+    the copy of a running store."""
     asked, window = WindowOptions.of(options), None
     if asked is None:
         stored = read_store(spark, options, options.data_dir)

@@ -24,7 +24,8 @@ from spark_jobs.stores.live import now_ms
 def audit_archives(
     spark: SparkSession, folders: Sequence[str], output: str, rules: Rules, stored: DataFrame | None = None
 ) -> Audit:
-    """Like `audit`, for folders of which any may be archives (`spark_jobs.journal.recent`). Raises JobError."""
+    """Audits journal folders, any of which may be an archive. With a window, it waits for the uploads and first reads
+    only the recent hours (`spark_jobs.journal.recent`). Raises JobError."""
     if not (urls := list(filter(is_archive, folders))):
         return audit(spark, folders, output, rules, stored)
 
@@ -47,8 +48,8 @@ def audit_archives(
 
 
 def check_journals(folders: Sequence[str]) -> None:
-    """Raises JobError unless each can be read, and has files. A server that has just started is given time for its
-    first upload."""
+    """Checks that each folder can be read and has journal files, and raises JobError if not. A server that has just
+    started is given time for its first upload."""
     for folder in folders:
         for attempt in range(FIRST_UPLOAD_S):
             try:
@@ -73,5 +74,5 @@ def _await_window(url: str, window: Window) -> int:
 
 
 def _needs_older_files(found: Audit) -> bool:
-    """Whether an old message has come back, or a server after a long pause."""
+    """Returns whether an old message has come back, or a server after a long pause."""
     return found.totals.too_old > 0 or any(gap.kind is GapKind.NO_PREDECESSOR for gap in found.integrity.gaps)

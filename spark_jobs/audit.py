@@ -57,7 +57,7 @@ _SPANS_MAX = 300
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The assumptions of an audit."""
+    """Holds what an audit may assume, and which part of the journal it judges."""
 
     is_drained: bool = False
     """Receivers ran until the queues were empty: what was not received is lost."""
@@ -83,7 +83,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """The result; `tables` has JSON-ready rows."""
+    """Holds the result of an audit: its verdict, its totals, and the first rows of its `tables`, ready for JSON."""
 
     totals: Totals
     verdict: Verdict
@@ -104,7 +104,7 @@ class Audit:
     """Only the journal's view has these two."""
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Returns the result as plain values that JSON can encode."""
         return asdict(self) | {name: msgspec.to_builtins(getattr(self, name)) for name in ("statement", "tallies")}
 
 
@@ -133,8 +133,9 @@ def audit(
 
 
 def _omit_gone_messages(journal: Journal, before_ms: int, window: Window) -> Journal:
-    """Without their events before the window: one node's first file may have the send of a message whose delete is in
-    an unread file of another. A move stays, since it begins a younger message."""
+    """Drops the events before the window of messages that were sent before `before_ms`. One node's first file may have
+    the send of a message whose delete is in an unread file of another. A move stays, since it begins a younger
+    message."""
     is_gone = f"address != '' AND {sent_at_ms()} < {before_ms} AND at_ms < {window.since_ms}"
     is_kept = f"({is_gone}) IS NOT TRUE OR {event_in(EventName.MOVED)}"
     return replace(
@@ -143,7 +144,7 @@ def _omit_gone_messages(journal: Journal, before_ms: int, window: Window) -> Jou
 
 
 def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
-    """An hour; or a minute or a second, if the judged part of a journal of this period is too short to plot hours."""
+    """Returns the interval of the plots in ms: an hour, or a minute or a second if the judged period is short."""
     if window is not None:
         began_ms, ended_ms = max(began_ms, window.since_ms), min(ended_ms, window.until_ms)
     return next((span_ms for span_ms in (1_000, 60_000) if ended_ms - began_ms <= _SPANS_MAX * span_ms), HOUR_MS)
@@ -203,6 +204,7 @@ def _select_sent(messages: DataFrame, window: Window | None, other: str = "false
 def _audit_journal(
     journal: Journal, output: str, rules: Rules, stored: DataFrame | None, live: Coverage | None
 ) -> Audit:
+    """Judges each message of the journal, writes the tables to `output`, and returns the result."""
     window, has_store = rules.window, stored is not None
     evidence = (
         live.to_evidence(Delays(0, rules.skew_ms)) if live else _gather_evidence(journal, rules, has_store=has_store)
@@ -269,6 +271,7 @@ def _conclude(
     ledger: Ledger,
     published: Publishes | None,
 ) -> tuple[Audit, Period]:
+    """Decides the verdict. Returns the result, still without its tables, and the period that it accounts for."""
     window = rules.window.begun_with(journal.began_ms) if rules.window else None
     integrity = (
         live.restrict(journal.integrity)
@@ -308,7 +311,8 @@ def _conclude(
 
 
 def _count_orders(messages: DataFrame, judged: Judged, span_ms: int) -> DataFrame:
-    """The order of each shard, and of each tenant and run in it. If no queue has several, that is the shard's."""
+    """Measures the order of each shard, and of each tenant and run in it. If no queue has several, that is the
+    shard's."""
     scopes = (
         "(true AS of_queues, NOT has_tenants AS of_tenants, NOT has_runs AS of_runs, '' AS label)",
         "(false AS of_queues, true AS of_tenants, false AS of_runs, if(has_tenants, 't' || tenant, NULL) AS label)",
@@ -325,8 +329,8 @@ def _count_orders(messages: DataFrame, judged: Judged, span_ms: int) -> DataFram
 
 
 def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules: Rules) -> dict[str, DataFrame]:
-    """`too_old` are messages in the store, or received in the window, of which the earlier events may not have been
-    read."""
+    """Counts the stored messages, and the messages and losses that date from before the window. `too_old` are messages
+    in the store, or received in the window, of which the earlier events may not have been read."""
     is_too_old = is_older = "false"
     if window := rules.window:
         is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')"
@@ -340,7 +344,7 @@ def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules
 
 
 def _count_publishes(journal: Journal, found: DataFrame, window: Window | None, output: str) -> Publishes | None:
-    """Without publishes, no earlier run's tables remain."""
+    """Counts the window's publishes. If the journal has none, it removes an earlier run's tables and returns None."""
     if journal.publishes is None:
         for name in publishes.TABLES:
             files.remove(f"{output}/{name}")

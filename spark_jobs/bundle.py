@@ -40,7 +40,7 @@ def main(given: Sequence[str], prog: str) -> int:
 
 
 def _find_foreign(archive: Path, launcher: Path, needs: Path) -> Path | None:
-    """One of the files, if it exists and no version of this command wrote it."""
+    """Returns one of the files, if it exists and no version of this command wrote it."""
     if launcher.exists() and launcher.read_text(errors="replace") != _LAUNCHER:
         return launcher
     if archive.exists() and not (launcher.exists() and zipfile.is_zipfile(archive)):

@@ -85,7 +85,7 @@ def _use(spark: SparkSession, output: Path) -> None:
 
 
 def _wait_for_jvm() -> None:
-    """It ends when its standard input does."""
+    """Ends the JVM by closing its standard input, and waits for it."""
     gateway = SparkContext._gateway
     if gateway is not None and gateway.proc is not None:
         gateway.shutdown()

@@ -17,19 +17,21 @@ Piles = PatienceSort
 def places_of(
     messages: DataFrame, by: Sequence[str], sent: Sequence[str], received: Sequence[str], stage: str
 ) -> DataFrame:
-    """Each message's group, `received` columns and places. No function here needs the directory `stage`."""
+    """Returns each message's group, `received` columns and places. No function here needs the directory `stage`."""
     return rank_messages(messages, by, sent, received).select(*by, "sent", *received, "received")
 
 
 def order_of(places: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
-    """For each group: `messages`, `longest` (L), `out_of_order` (a rate), `displacement` (in places)."""
+    """Measures the order of each group: `messages`, `longest` (L), `out_of_order` (a rate), `displacement` (in
+    places)."""
     counts = count_order(places.repartition(*by).sortWithinPartitions(*by, "received"), by)
     rates = "(placed - in_order) / placed AS out_of_order", "displaced / placed AS displacement"
     return counts.selectExpr(*by, "placed AS messages", "in_order AS longest", *rates)
 
 
 def order_by(order: DataFrame, messages: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
-    """For each group of `messages`: their number, and the means over its queues, or its shards if `order` has them."""
+    """Measures the order of each group of `messages`, as the means over its queues, or over its shards if `order` has
+    them."""
     names = list(dict.fromkeys([*(name for name in SHARD if name in order.columns), *by]))
     ranked = order_of(places_of(messages, names, ORDER_SENT, ORDER_RECEIVED, stage), names, stage)
     means = [f"sum({name} * messages) / sum(messages) AS {name}" for name in ("out_of_order", "displacement")]

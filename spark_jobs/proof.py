@@ -98,7 +98,7 @@ NO_SPECULATION = {"spark.speculation": "false"}
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What to run, as `options` say. `workload` None: a recorded journal is played."""
+    """Describes one run of the replay command. `workload` is None if a recorded journal is played."""
 
     options: argparse.Namespace
     name: str
@@ -114,12 +114,12 @@ class Run:
 
     @property
     def is_table(self) -> bool:
-        """All rows of the CQS paper are played; `workload` is the last."""
+        """Returns whether all rows of the CQS paper are played; `workload` is the last."""
         return bool(self.options.workload == CQS_TABLE)
 
     @property
     def part(self) -> Selection:
-        """Of the recorded journal."""
+        """Returns the part of the recorded journal that the options select."""
         since, until, whole = self.options.since, self.options.until, Selection()
         until_ms = until(self.began_ms) if until else whole.until_ms
         return Selection(since(self.began_ms) if since else 0, until_ms, tuple(self.options.queues or ()))
@@ -269,6 +269,7 @@ def _choose_workload(options: argparse.Namespace, goal: int = CQS_GOALS[-1]) -> 
 
 
 def _prove(run: Run) -> int:
+    """Plays the load, audits it, writes the report, and returns the exit code."""
     options = run.options
     is_remote = files.needs_spark(options.output, options.compare)
     before = None if is_remote else _prepare_output(options)
@@ -337,7 +338,8 @@ def _read_recording(spark: SparkSession, run: Run) -> Iterator[Recording]:
 
 @contextmanager
 def _use_servers(run: Run, recording: Recording | None) -> Iterator[Target]:
-    """Removes the run's queues at the end. Before the audit, that would end the messages that are lost."""
+    """Yields the running servers that the options name, and removes the run's queues at the end. Before the audit, that
+    would end the messages that are lost."""
     try:
         yield Target(tuple(run.options.endpoint), tuple(run.options.journal or ()))
     finally:
@@ -355,7 +357,8 @@ def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target
 
 
 def _run_load(spark: SparkSession, run: Run, target: Target, recording: Recording | None) -> None:
-    """A server that fails is told in one line, without the stack trace that Spark logs for its task."""
+    """Plays the workload or the recording against the target. A server that fails is told in one line, without the
+    stack trace that Spark logs for its task."""
     spark.sparkContext.setLogLevel("OFF")
     try:
         if recording is None:
@@ -446,7 +449,8 @@ def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame,
 
 
 def _audit_journal(spark: SparkSession, run: Run, target: Target, rules: Rules) -> Audit:
-    """Of servers that go on running, only the time and the queues of this run are judged."""
+    """Audits the target's journal. Of servers that go on running, only the time and the queues of this run are
+    judged."""
     options = run.options
     read = partial(read_store, spark, options, target.data_dir, is_running=bool(options.endpoint))
     if not options.endpoint:

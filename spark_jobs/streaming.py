@@ -139,8 +139,8 @@ def _follow(spark: SparkSession, options: argparse.Namespace) -> None:
 
 
 def reads_archive(folders: Sequence[str], *, is_once: bool) -> bool:
-    """Whether the stream reads a `journal_url`. An empty directory may become either kind, so this waits for its first
-    file. Raises JobError."""
+    """Returns whether the stream reads a `journal_url`. An empty directory may become either kind, so this waits for
+    its first file. Raises JobError."""
     while not any(map(is_archive, folders)):
         if is_once or any(map(has_journal_files, folders)):
             return False

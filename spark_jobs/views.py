@@ -16,7 +16,7 @@ JOURNAL, CLIENTS = "journal", "clients"
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What was played, and what the clients achieved."""
+    """Describes what was played, and what the clients achieved."""
 
     workload: Workload | None
     """As it was played; None for a recorded journal."""
@@ -33,7 +33,8 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Differences:
-    """Where the views contradict each other: `reasons`, a sentence for each kind, and `examples`, rows of findings."""
+    """Lists where the views contradict each other: `reasons`, a sentence for each kind, and `examples`, rows of
+    findings."""
 
     reasons: tuple[str, ...] = ()
     examples: Sequence[dict[str, Any]] = ()
@@ -41,7 +42,7 @@ class Differences:
 
 @dataclass(frozen=True, slots=True)
 class Views:
-    """`journal` is None for a server without one."""
+    """Combines the audit of what the clients saw with that of the journal. `journal` is None if none was audited."""
 
     clients: Audit
     journal: Audit | None = None
@@ -55,8 +56,8 @@ class Views:
 
     @property
     def leading(self) -> str:
-        """The view whose figures stand beside the verdict: the journal, which can settle the clients' doubts, unless
-        they contradict it or they alone saw a violation."""
+        """Returns the view whose figures stand beside the verdict: the journal, which can settle the clients' doubts,
+        unless they contradict it or they alone saw a violation."""
         if self.journal is None or self.differences.reasons:
             return CLIENTS
         violated = (name for name, view in self.by_name.items() if view.verdict.state is State.VIOLATED)
@@ -64,12 +65,12 @@ class Views:
 
     @property
     def statement(self) -> Statement | None:
-        """The journal's, unless the clients contradict it."""
+        """Returns the journal's statement, or None if the clients' view leads."""
         return self.by_name[self.leading].statement
 
     @property
     def verdict(self) -> Verdict:
-        """The leading view's, but violated if the views differ, and with the reasons of both."""
+        """Returns the leading view's verdict with the reasons of both views. It is violated if they differ."""
         leading = self.by_name[self.leading].verdict
         reasons = [f"{name}: {reason}" for name, view in self.by_name.items() for reason in view.verdict.reasons]
         differ = [f"the views differ: {reason}" for reason in self.differences.reasons]

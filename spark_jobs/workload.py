@@ -1,5 +1,5 @@
-"""Workloads to run against a server: from a TOML file, from a published table, or (`spark_jobs.replay.recorded`) from a
-journal.
+"""Workloads to run against a server, from a TOML file or a published table. For one from a journal, see
+`spark_jobs.replay.recording`.
 
     name = "nightly"
     queues = 10
@@ -33,7 +33,7 @@ _NAME = re.compile(r"[A-Za-z0-9._-]{1,40}")
 
 
 class PaperRow(NamedTuple):
-    """A row of the CQS paper's table (two API servers, eight Cassandra nodes, all virtual machines)."""
+    """Holds a row of the CQS paper's table (two API servers, eight Cassandra nodes, all virtual machines)."""
 
     sent_per_s: int
     empty_percent: int
@@ -69,7 +69,8 @@ EQS_MINUTES = 45
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """The clients and what each of them does. Rates are per second, probabilities from 0 to 1."""
+    """Describes a synthetic load: its queues, its clients, and what each client does. Rates are per second,
+    probabilities from 0 to 1."""
 
     name: str
     queues: int = 1
@@ -146,8 +147,8 @@ class Workload:
         return self.sending_ms / 1_000 if self.sending_ms else self.ramp_ms * self.senders / 1_000 + by_rate
 
     def scaled(self, messages: int) -> Workload:
-        """The same shape with about `messages` messages in total, at least one per sender; a ramp is shortened by the
-        same factor as the messages per sender."""
+        """Returns the same shape with about `messages` messages in total, at least one per sender; a ramp is shortened
+        by the same factor as the messages per sender."""
         messages = max(1, messages // (self.listeners or 1))
         each = max(1, round(messages / (self.queues * self.senders)))
         if each >= self.messages:
@@ -158,7 +159,7 @@ class Workload:
 
 
 def from_toml(path: str) -> Workload:
-    """Raises BadWorkload, which says what is wrong."""
+    """Reads a workload from a TOML file. Raises BadWorkload, which says what is wrong."""
     try:
         table = parse_toml(read_text(Path(path)))
     except UnreadableText as error:
@@ -182,7 +183,7 @@ def from_toml(path: str) -> Workload:
 
 
 def cqs_table(goal: int) -> Workload:
-    """A row of the CQS paper's table: one minute of sends, 45 ms of work per message."""
+    """Returns a row of the CQS paper's table: one minute of sends, 45 ms of work per message."""
     return Workload(
         f"cqs-{goal}",
         queues=10,
@@ -196,15 +197,15 @@ def cqs_table(goal: int) -> Workload:
 
 
 def cqs_row(goal: int) -> Workload:
-    """The same with the paper's short polls. Its receivers made about 100 calls a second each when nearly all were
-    empty, at 2 ms a call: hence the pause. They took 775 messages a second, where twenty that did the work themselves
-    could take 444: hence the workers."""
+    """Returns the workload of `cqs_table` with the paper's short polls. Its receivers made about 100 calls a second
+    each when nearly all were empty, at 2 ms a call: hence the pause. They took 775 messages a second, where twenty that
+    did the work themselves could take 444: hence the workers."""
     return replace(cqs_table(goal), wait_s=0, pause_ms=7, has_workers=True)
 
 
 def bdqs(failure: float = 0.0) -> Workload:
-    """BDQS section V.D: all is sent, then all is received; calls are lost and receivers quit with this probability,
-    which BDQS tests one after the other."""
+    """Returns the workload of BDQS section V.D: all is sent, then all is received; calls are lost and receivers quit
+    with this probability, which BDQS tests one after the other."""
     return Workload(
         f"bdqs-{failure:g}", queues=400, senders=3, receivers=3, messages=100, bytes=2_000, visibility_s=10,
         receive_max=1, is_two_phase=True, quit_probability=failure, drop_probability=failure,
@@ -212,8 +213,8 @@ def bdqs(failure: float = 0.0) -> Workload:
 
 
 def eqs() -> Workload:
-    """EQS: sixteen producers, one more each minute, 3,400 messages of 5 kB a minute each, for EQS_MINUTES. Each of
-    twenty listeners gets every message."""
+    """Returns the workload of EQS: sixteen producers, one more each minute, 3,400 messages of 5 kB a minute each, for
+    EQS_MINUTES. Each of twenty listeners gets every message."""
     return Workload(
         "eqs", senders=16, listeners=20, messages=3_400 * EQS_MINUTES, send_rate=3_400 * 16 / 60, bytes=5_000,
         ramp_ms=60_000,
@@ -221,7 +222,7 @@ def eqs() -> Workload:
 
 
 def zdmq(threads: int, size: int) -> Workload:
-    """ZDMQ's plan: a million messages, sent by 1 to 96 threads, 1 kB to 1 MB each."""
+    """Returns ZDMQ's plan: a million messages, sent by 1 to 96 threads, 1 kB to 1 MB each."""
     return Workload(
         f"zdmq-{threads}x{size}", senders=threads, receivers=threads, messages=1_000_000 // threads, bytes=size,
         receive_max=1,
@@ -229,7 +230,7 @@ def zdmq(threads: int, size: int) -> Workload:
 
 
 def quick() -> Workload:
-    """QuiCK's skewed load on pools: a Pareto distribution of the tenants' send rates."""
+    """Returns quiCK's skewed load on pools: a Pareto distribution of the tenants' send rates."""
     return Workload(
         "quick", queues=4, senders=4, receivers=4, messages=6_250, tenants=1_000, send_rate=250, is_pool=True
     )
@@ -237,12 +238,12 @@ def quick() -> Workload:
 
 @cache
 def tenant_rates(tenants: int) -> list[float]:
-    """Of each and all before it, as `random.choices` takes them: the quantiles of the Pareto distribution."""
+    """Returns the tenants' cumulative weights for `random.choices`, from the quantiles of the Pareto distribution."""
     return list(accumulate(((tenant + 0.5) / tenants) ** (-1 / QUICK_ALPHA) for tenant in range(tenants)))
 
 
 def published() -> dict[str, Workload]:
-    """All published workloads, by name."""
+    """Returns all published workloads, by name."""
     every = [
         *(cqs_table(goal) for goal in CQS_GOALS),
         *(bdqs(failure) for failure in (0.0, *BDQS_FAILURES)),
@@ -254,7 +255,7 @@ def published() -> dict[str, Workload]:
 
 
 def named(name: str) -> Workload:
-    """A published workload, or the file of that name. Raises BadWorkload."""
+    """Returns a published workload, or the file of that name. Raises BadWorkload."""
     if name in (known := published()):
         return known[name]
     if name.lower().endswith(".toml"):

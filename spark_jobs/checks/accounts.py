@@ -28,7 +28,7 @@ _WINDOW_START = f"{timestamp_of('window_ms')} AS window_start"
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """The audited time, and the gaps in it."""
+    """Describes the time that an audit accounts for, and the journal's gaps in it."""
 
     from_ms: int
     until_ms: int

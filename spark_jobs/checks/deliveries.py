@@ -75,13 +75,13 @@ def _judge(kind: Kind, step: Step, ignored: Step, evidence: Evidence) -> Judgeme
 
 
 def _is_shown(history: History, at_ms: int, skew_ms: int) -> bool:
-    """Whether a consumer made the message visible at that time, by a clock that may differ."""
+    """Returns whether a consumer made the message visible at that time, by a clock that may differ."""
     changes = (step for step in history.holds if step.event == EventName.HIDDEN)
     return any(step.hidden_until_ms <= step.at_ms and abs(step.time_ms - at_ms) <= skew_ms for step in changes)
 
 
 def _follows_late_change(history: History, place: int, skew_ms: int) -> bool:
-    """Whether the hold at this place follows a race that a standard queue allows:
+    """Returns whether the hold at this place follows a race that a standard queue allows:
 
     consumer    its timeout ends ─────────────────────── hides the message again
     receive                      takes the message ───────────────────────────── delivers it, or gives it back

@@ -34,7 +34,7 @@ DoubtKind = Literal["gap", "kill", "damage", "node", "clock"]
 
 
 class Doubt(NamedTuple):
-    """A time for which the journal may be wrong. A missing node and differing clocks are only inferred."""
+    """Describes a time for which the journal may be wrong. A missing node and differing clocks are only inferred."""
 
     kind: DoubtKind
     text: str
@@ -47,7 +47,7 @@ class Doubt(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The fields of a Finding that say what it means."""
+    """Holds the status of a finding, and the fault or gap that explains it or leaves it undecided."""
 
     found_ms: int
     status: Status
@@ -57,7 +57,7 @@ class Judgement(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """The circumstances under which messages are judged."""
+    """Holds what is known besides a message's own events, such as gaps and faults, and judges findings by it."""
 
     began_ms: int = 0
     """When the journal began."""
@@ -93,7 +93,7 @@ class Evidence:
         return Judgement(found_ms, Status.VIOLATION)
 
     def has_kill(self, since_ms: int, until_ms: int) -> bool:
-        """Whether a server's last events are missing between both times."""
+        """Returns whether a server's last events are missing between both times."""
         return any(doubt.kind == "kill" and self._touches(doubt, since_ms, until_ms) for doubt in self.doubts)
 
     def list_boundaries(self) -> list[int]:

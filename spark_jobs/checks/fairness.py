@@ -27,7 +27,8 @@ SHARE = "if(taken > 0, least(due / taken, 1), NULL) AS share"
 
 
 def count_turns(messages: DataFrame) -> DataFrame:
-    """For each pool and `tenant`: TURN_COUNTS. Each first delivery ends a turn, and a tenant's turns do not overlap."""
+    """Returns TURN_COUNTS for each pool and `tenant`. Each first delivery ends a turn, and a tenant's turns do not
+    overlap."""
     own = [*QUEUE, "tenant", "is_pool"]
     backwards = "OVER (PARTITION BY uid, tenant ORDER BY first_received_ms DESC, address DESC)"
     began_ms = f"greatest(min(first_received_ms - {WAITED_MS}) {backwards}, lead(first_received_ms) {backwards})"
@@ -51,7 +52,7 @@ def count_turns(messages: DataFrame) -> DataFrame:
 
 
 def measure_fairness(tenants: DataFrame) -> DataFrame:
-    """For each pool, from the `share` of its tenants: `tenants`, `received`, and `fairness`, which is null without a
-    delivery."""
+    """Computes Jain's index for each pool from the `share` of its tenants. The columns are `tenants`, `received` and
+    `fairness`, which is null without a delivery."""
     index = "try_divide(pow(sum(share), 2), count(share) * sum(pow(share, 2))) AS fairness"
     return aggregate(tenants, QUEUE, "count(*) AS tenants", "sum(received) AS received", index)

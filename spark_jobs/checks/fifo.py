@@ -46,7 +46,7 @@ _ROWS_A_BATCH = 10_000
 
 
 class GroupEvent(NamedTuple):
-    """One step of a message of the group."""
+    """Describes a send, delivery, visibility change or end of one message in a FIFO group."""
 
     event: str
     time_ms: int
@@ -57,7 +57,8 @@ class GroupEvent(NamedTuple):
 
 
 class GroupChecker:
-    """One message group, stepped through in order of time; finishes may be up to `early_ms` early."""
+    """Finds the deliveries that break a FIFO rule in one message group. It takes the events in order of time, except
+    that the end of a message may be up to `early_ms` early."""
 
     def __init__(self, early_ms: int = 0) -> None:
         self._early_ms = early_ms
@@ -72,7 +73,8 @@ class GroupChecker:
         self._sequences: dict[str, int] = {}
 
     def step(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
-        """What is wrong with this step: the kind, and the sequence number of the other message."""
+        """Applies the next event, and returns its violations: the kind of each, and the other message's sequence
+        number."""
         if entry.event in SENDS:
             if not self._is_finished(entry):
                 self._begin(entry)
@@ -111,7 +113,7 @@ class GroupChecker:
         self._finished_ms[entry.address] = entry.time_ms
 
     def _is_finished(self, entry: GroupEvent) -> bool:
-        """Whether its finish was already seen, early."""
+        """Returns whether the message's end came before this event, by at most `early_ms`."""
         while self._just_finished and self._just_finished[0][0] < entry.time_ms - self._early_ms:
             time_ms, address = self._just_finished.popleft()
             if self._finished_ms.get(address) == time_ms:
@@ -137,7 +139,7 @@ class GroupChecker:
         return [(Kind.FIFO_ORDER, earlier)] if earlier < entry.sequence else []
 
     def _lowest_outside(self, call: str) -> int:
-        """The lowest unfinished sequence number that this call does not hold."""
+        """Returns the lowest unfinished sequence number that this call does not hold."""
         own: list[int] = []
         lowest = 1 << 127
         while self._lowest:
@@ -197,8 +199,9 @@ def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = N
 
 
 def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None) -> Iterator[_Row]:
-    """A message that is gone, or may have ended in a gap, is overtaken once, and not by every later delivery. One
-    finding stands for all that a delivery overtook, so `is_other_closed` holds only if each of them is closed."""
+    """Yields a finding for each wrong delivery of one FIFO group. A message that is gone, or may have ended in a gap,
+    is overtaken once, and not by every later delivery. One finding stands for all that a delivery overtook, so
+    `is_other_closed` holds only if each of them is closed."""
     group, fields_of = GroupChecker(early_ms), itemgetter(*GroupEvent._fields)
     latest: dict[str, _Row] = {}
     for step in steps:
@@ -224,8 +227,8 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
 
 
 def _judge(kind: Kind, step: _Row, other: _Row, evidence: Evidence, *, is_repeat: bool) -> _Row:
-    """No gap has ended an overtaken message that is delivered later. A fault can explain only a repeat of a
-    message from before the one that is held."""
+    """Returns the status and the cause of a FIFO finding, as fields of its row. No gap has ended an overtaken message
+    that is delivered later. A fault can explain only a repeat of a message from before the one that is held."""
     at_ms, is_from_store = step["time_ms"], step["event"] == EventName.FROM_STORE
     was_there = kind is Kind.FIFO_ORDER and (other["last_received_ms"] or 0) >= at_ms
     previous = other["time_ms"], other["event"], is_from_store, other["received_ms"]

@@ -43,7 +43,7 @@ KINDS = {kind.value.replace(" ", "_"): kind for kind in Kind if kind is not Kind
 
 
 class Grouping(NamedTuple):
-    """The keys of a table, and the condition on the counts that belong in it."""
+    """Defines a table of figures by its key columns, and by an SQL condition that selects its counts."""
 
     by: Sequence[str]
     condition: str = "true"
@@ -55,7 +55,8 @@ def with_span(rows: DataFrame, time_ms: str, span_ms: int) -> DataFrame:
 
 
 def count_messages(messages: DataFrame, by: Sequence[str], span_ms: int, *more: str) -> DataFrame:
-    """FATES and `more`, also by the span of the first delivery and by `latency_ms`; `messages` counts the latencies."""
+    """Computes FATES and the aggregates `more` for each group, span of first delivery and `latency_ms`. The column
+    `messages` counts those that have a latency."""
     waited = messages.selectExpr("*", f"if({IS_RECEIVED}, {WAITED_MS}, NULL) AS latency_ms")
     return aggregate(
         with_span(waited, f"if({IS_RECEIVED}, first_received_ms, NULL)", span_ms),
@@ -67,28 +68,29 @@ def count_messages(messages: DataFrame, by: Sequence[str], span_ms: int, *more: 
 
 
 def count_redeliveries(deliveries: DataFrame, by: Sequence[str]) -> DataFrame:
-    """One count for each of REASONS."""
+    """Counts each group's redeliveries, in a column for each of REASONS."""
     return aggregate(deliveries, by, *[f"count_if(reason = '{why}') AS {name}" for name, why in REASONS.items()])
 
 
 def count_findings(found: DataFrame, by: Sequence[str]) -> DataFrame:
-    """One count for each of KINDS."""
+    """Counts each group's findings, in a column for each of KINDS."""
     return aggregate(found, by, *[f"sum(if(kind = '{kind}', amount, 0)) AS {name}" for name, kind in KINDS.items()])
 
 
 def add_up(names: Iterable[str]) -> list[str]:
-    """The aggregates that add these counts."""
+    """Returns the aggregates that add these counts."""
     return [f"coalesce(sum({name}), 0) AS {name}" for name in names]
 
 
 def divide(count: str, whole: str, name: str) -> str:
-    """A rate, which is 0 if there is nothing to divide by."""
+    """Returns the SQL for a rate, which is 0 if there is nothing to divide by."""
     return f"coalesce(({count}) / nullif({whole}, 0), 0) AS {name}"
 
 
 def summarize(counts: DataFrame, groupings: Mapping[str, Grouping], names: Sequence[str]) -> DataFrame:
-    """For each group of each `grouping`: the sums of the counts with these names, `messages`, `latency_max`, and for
-    each of PERCENTILES the smallest latency that this share did not exceed. Keys of other groupings are null."""
+    """Aggregates the counts into a row for each group of each `grouping`. It has the sums of `names` and `messages`,
+    `latency_max`, and for each of PERCENTILES the smallest latency that this share did not exceed. Keys of other
+    groupings are null."""
     keys = list(dict.fromkeys(key for grouping in groupings.values() for key in grouping.by))
     wanted = ", ".join(f"if({grouping.condition}, '{name}', NULL)" for name, grouping in groupings.items())
     users = {key: ", ".join(repr(name) for name, one in groupings.items() if key in one.by) for key in keys}

@@ -16,7 +16,7 @@ from spark_jobs.journal.tables import to_arrow
 
 
 class Kind(StrEnum):
-    """What was found."""
+    """Names what a check has found about a message. Whether that is a violation depends on the finding's status."""
 
     DUPLICATE = "duplicate"
     NOT_RECEIVED = "not received"
@@ -53,7 +53,7 @@ class Kind(StrEnum):
 
 
 class Finding(NamedTuple):
-    """Something of note about one message."""
+    """Records one thing that a check has found about a message, such as its loss or a duplicate delivery."""
 
     kind: Kind
     account: str
@@ -88,7 +88,7 @@ EXAMPLES_MAX = 20
 
 
 class Tally(msgspec.Struct, frozen=True):
-    """The findings of one status, kind and cause: how many there are, and when the first and the last were found."""
+    """Counts the findings of one status, kind and cause, and notes when the first and the last were found."""
 
     status: Status
     kind: Kind
@@ -100,13 +100,13 @@ class Tally(msgspec.Struct, frozen=True):
 
 
 def kind_in(*kinds: Kind) -> str:
-    """Whether a finding is of one of these kinds, as SQL."""
+    """Returns the SQL condition that a finding is of one of these kinds."""
     return f"kind IN ({', '.join(repr(kind.value) for kind in kinds)})"
 
 
 def select_examples(found: DataFrame, by: str = "kind") -> DataFrame:
-    """The earliest EXAMPLES_MAX findings for each value of `by`, by kind and time. Spark applies the limit in each
-    partition before it shuffles, so that no task gets all findings of a kind."""
+    """Returns the earliest EXAMPLES_MAX findings for each value of `by`, by kind and time. Spark applies the limit in
+    each partition before it shuffles, so that no task gets all findings of a kind."""
     numbered = found.selectExpr("*", f"row_number() OVER (PARTITION BY {by} ORDER BY at_ms, address) AS place")
     first = numbered.where(f"place <= {EXAMPLES_MAX}").orderBy("kind", "place")
     return first.limit(EXAMPLES_MAX * len(Kind)).drop("place")
@@ -114,7 +114,7 @@ def select_examples(found: DataFrame, by: str = "kind") -> DataFrame:
 
 @dataclass(frozen=True, slots=True)
 class Totals:
-    """Sums over all queues."""
+    """Holds an audit's counts of messages and findings, summed over all queues."""
 
     acknowledged: int = 0
     """Messages sent or moved in; M in the formulas."""
@@ -144,9 +144,10 @@ class Totals:
     nothing to explain."""
 
     def of(self, kind: Kind) -> int:
+        """Returns the number of findings of this kind."""
         return (self.found or {}).get(kind.value, 0)
 
     @property
     def duplicate_rate(self) -> float:
-        """λ."""
+        """Returns λ, the duplicates per acknowledged message."""
         return self.duplicates / self.acknowledged if self.acknowledged else 0.0

@@ -28,14 +28,14 @@ FROM_SEND = ("uid", "account", "queue", "generation", "tenant", "sequence", "run
 
 
 class Repeat(NamedTuple):
-    """A delivery after a message's first (`spark_jobs.checks.deliveries`)."""
+    """Records the time and the reason of a delivery after a message's first (`spark_jobs.checks.deliveries`)."""
 
     received_ms: int
     reason: str
 
 
 class TimelineStep(NamedTuple):
-    """A step on the timeline of a FIFO group (`spark_jobs.checks.fifo`)."""
+    """Describes a step on the timeline of a FIFO group (`spark_jobs.checks.fifo`)."""
 
     event: str
     time_ms: int
@@ -50,7 +50,7 @@ class TimelineStep(NamedTuple):
 
 
 class Message(msgspec.Struct, kw_only=True, gc=False):
-    """The row of one message. A time is None if it did not happen."""
+    """Sums up the life of one message, as a row of the table `messages`. A time is None if it did not happen."""
 
     uid: int = 0
     address: str = ""
@@ -132,7 +132,8 @@ def parse_address_ms(address: str) -> int:
 
 
 class History:
-    """The steps of one address by kind, and its `message`, to which the rules have yet to add their findings."""
+    """Sorts the steps of one message by time and kind, and sums them up in `message`, to which the rules then add their
+    findings."""
 
     def __init__(self, steps: Iterable[Step], queues: Mapping[int, QueueFacts], evidence: Evidence) -> None:
         self.steps = sorted(steps, key=order_of)
@@ -172,7 +173,8 @@ class History:
         return Finding(kind, *labels, at_ms, 1, detail, one.message_id, one.window_ms, *judged)
 
     def _summarize(self) -> Message:
-        """A pop has deleted its message, even if its node was killed before it recorded that."""
+        """Builds the message's row from its steps. A pop has deleted its message, even if its node was killed before it
+        recorded that."""
         steps = [step for step in self.steps if step.event != EventName.PUBLISHED] or self.steps
         first = self.sends[0] if self.sends else Step._make(map(max, zip(*steps, strict=True)))
         ends = {step.event: step.at_ms for step in reversed(self.ends)}
@@ -205,7 +207,8 @@ class History:
         return message
 
     def _compare_checksums(self) -> None:
-        """A server that encrypts messages records none."""
+        """Enters whether the message is stored, and its checksums if they differ. A server that encrypts messages
+        records none."""
         message, stored = self.message, {step.md5 for step in self.select(STORED)}
         message.is_stored, sent = bool(stored), self.sends[0].md5 if self.sends else ""
         later = {step.md5 for step in (*self.deliveries, *self.select(EventName.MOVED))} - {""}
@@ -214,6 +217,7 @@ class History:
             message.received_md5_min, message.received_md5_max = min(later, default=None), max(later, default=None)
 
     def _find_fate(self, evidence: Evidence) -> None:
+        """Enters what ended the message and when: a delete, move, expiry, purge or deletion of its queue."""
         message, queue = self.message, self.queue
         fates = {"deleted": message.deleted_ms, "moved": message.moved_ms, "expired": message.expired_ms}
         if not any(fates.values()):
@@ -227,7 +231,8 @@ class History:
             message.fate, message.ended_ms = next((one for one in fates.items() if one[1] is not None), ("", None))
 
     def _find_absence(self, evidence: Evidence) -> None:
-        """A record of the oldest message decides only if nothing better is known: the store, or that it is drained."""
+        """Enters whether a message without an end is missing from the store, and how it may have ended. A record of the
+        oldest message decides only if nothing better is known: the store, or that it is drained."""
         message = self.message
         if evidence.has_store:
             message.is_missing = (message.is_known or message.deliveries > 0) and not message.is_stored

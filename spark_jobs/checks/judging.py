@@ -37,7 +37,8 @@ _DRIFT_MS = 600_000
 
 @dataclass(frozen=True, slots=True)
 class Judged:
-    """The rows of queues (`summarize_queues`) and of messages, and the evidence with what was inferred from them."""
+    """Holds the rows of queues (`summarize_queues`) and of messages, and the evidence with what was inferred from
+    them."""
 
     queues: DataFrame
     messages: DataFrame

@@ -30,7 +30,7 @@ IS_UNRECEIVED = "is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_poo
 
 
 def count_signs(messages: DataFrame, queues: DataFrame, events: DataFrame, window: Window | None) -> dict[str, int]:
-    """How often each sign occurs. `messages`: those of the window."""
+    """Counts how often each sign of a missing journal occurs. `messages` are those of the window."""
     is_claimed = f"exists(findings, f -> f.{kind_in(Kind.ORPHAN, Kind.NEVER_STORED)})"
     unsent = f"count_if({IS_UNSENT} AND NOT is_unanswered OR {is_claimed}) AS unsent"
     rows = collect_all(
@@ -42,7 +42,8 @@ def count_signs(messages: DataFrame, queues: DataFrame, events: DataFrame, windo
 
 
 def _count_untaken(events: DataFrame) -> DataFrame:
-    """Numbers from a node that received from the store come from its own counter and have no neighbours."""
+    """Counts the receive numbers that the journal skips. Numbers from a node that received from the store come from its
+    own counter and have no neighbours."""
     is_popped = f"{event_in(EventName.GIVEN_BACK)} AND (is_pop OR is_single_delivery)"
     taken = events.where(f"{event_in(EventName.RECEIVED)} OR {is_popped}")
     buckets = aggregate(

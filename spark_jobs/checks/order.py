@@ -51,8 +51,8 @@ def rank_messages(messages: DataFrame, by: Sequence[str], sent: Sequence[str], r
 
 
 def count_order(places: DataFrame, by: Sequence[str]) -> DataFrame:
-    """ORDER_COUNTS for each value of `by`. The rows come as `rank_messages` gives them. `in_order` adds up to L over a
-    whole order."""
+    """Computes ORDER_COUNTS for each value of `by`. The rows come as `rank_messages` gives them. `in_order` adds up to
+    L over a whole order."""
     grows = pandas_udf(_mark_new_piles, "boolean").asNondeterministic()  # type: ignore[call-overload]
     marked = places.withColumn("is_new_pile", grows("sent", "received"))
     sums = "count(*) AS placed", "count_if(is_new_pile) AS in_order", "sum(abs(received - sent)) AS displaced"
@@ -60,12 +60,14 @@ def count_order(places: DataFrame, by: Sequence[str]) -> DataFrame:
 
 
 class PatienceSort:
-    """Patience sorting of distinct numbers below 2³¹, fed one after the other."""
+    """Finds the length of the longest increasing subsequence by patience sorting. The numbers must be distinct and
+    below 2³¹."""
 
     def __init__(self) -> None:
         self._tops = array("i")
 
     def add(self, values: Iterable[int]) -> None:
+        """Puts each number on the leftmost pile whose top is larger, or on a new pile."""
         tops = self._tops
         for value in values:
             if not tops or value > tops[-1]:
@@ -74,12 +76,12 @@ class PatienceSort:
                 tops[bisect_left(tops, value)] = value
 
     def __len__(self) -> int:
-        """Length of the longest increasing subsequence of the numbers added so far."""
+        """Returns the length of the longest increasing subsequence of the numbers added so far."""
         return len(self._tops)
 
 
 def _mark_new_piles(batches: Iterator[tuple[pd.Series, pd.Series]]) -> Iterator[pd.Series]:
-    """Whether each message makes the longest subsequence of its order longer."""
+    """Yields whether each message makes the longest subsequence of its order longer."""
     piles, largest, previous = PatienceSort(), -1, -1
     for sent, received in batches:
         marks = []

@@ -34,7 +34,7 @@ _OUTCOMES = (*(outcome.value for outcome in CopyOutcome), UNMATCHED, DUPLICATE)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Publishes:
-    """Sums over all topics, and JSON-ready rows."""
+    """Holds the counts of publishes and their copies over all topics, and the report's rows about them."""
 
     acknowledged: int
     """Publishes, with the `unmatched` and without the `duplicate` ones."""
@@ -59,7 +59,7 @@ class Publishes:
 
 
 def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_max: int) -> Publishes:
-    """Also writes TABLES below `output`."""
+    """Counts the publishes and the outcomes of their copies, and writes TABLES below `output`."""
     acknowledged = f"count(DISTINCT if(outcome != '{DUPLICATE}', publish_id, NULL)) AS acknowledged"
     topics = write_parquet(aggregate(publishes, ["topic"], acknowledged, *_count(_OUTCOMES)), f"{output}/topics")
     by = ["topic", "endpoint", "reason"]

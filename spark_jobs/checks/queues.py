@@ -22,7 +22,7 @@ _OF_A_QUEUE = event_in(EventName.PURGED, EventName.QUEUE_DELETED, EventName.QUEU
 
 @dataclass(slots=True)
 class QueueFacts:
-    """What is known of one queue."""
+    """Holds the events of a whole queue that bear on its messages, such as its purges and its deletion."""
 
     account: str | None = None
     queue: str | None = None

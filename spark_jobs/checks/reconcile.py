@@ -18,7 +18,7 @@ from spark_jobs.checks.findings import Kind, Totals
 
 @dataclass(frozen=True, slots=True)
 class Reconciled:
-    """Counts of messages."""
+    """Counts the stored messages, and those about which the store and the journal disagree."""
 
     stored: int = 0
     lost: int = 0
@@ -28,7 +28,7 @@ class Reconciled:
 
 
 def count_reconciled(totals: Totals, stored: int) -> Reconciled:
-    """From the findings, and the number of stored messages."""
+    """Returns the result of the reconciliation, given the audit's totals and the number of stored messages."""
     return Reconciled(
         stored=stored,
         lost=totals.of(Kind.LOST),

@@ -25,7 +25,8 @@ _CAUSES_NAMED = 2
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
-    """The accounts of all queues together. It grows only with the number of faults that have caused findings."""
+    """Holds the running counts of all queues together, from which the statement is built. It grows only with the number
+    of faults that have caused findings."""
 
     windows: dict[int, dict[str, int]] = field(default_factory=dict)
     """Counts by the start of their window or, after a day, their hour. Those at 0 are too old to be shown."""
@@ -77,7 +78,8 @@ def _add_windows(parts: Iterable[tuple[int, Mapping[str, int]]], latest_ms: int)
 
 
 def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_ms: int, popped: int = 0) -> Statement:
-    """`latest_ms` is the time of the last event, and `popped` counts the messages that single delivery has cost."""
+    """Builds the audit's statement: its text, the verdict of each window, and the incidents. `latest_ms` is the time of
+    the last event, and `popped` counts the messages that single delivery has cost."""
     shown_ms = max(period.from_ms, latest_ms - SHOWN_MS)
     spans = [(one.text, one.from_ms, one.until_ms, True) for one in period.gaps]
     spans += [(one.describe(), one.from_ms, one.until_ms, False) for one in evidence.faults]

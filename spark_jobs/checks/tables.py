@@ -51,7 +51,8 @@ Rows = dict[str, list[dict[str, Any]]]
 
 
 class Tables:
-    """Runs Spark jobs. A message is lost if it has a finding of `lost_kinds`, or was corrupted; it counts once."""
+    """Aggregates messages and findings into the audit's tables of figures. Even its constructor runs a Spark job. A
+    message is lost if it has a finding of `lost_kinds`, or was corrupted; it counts once."""
 
     def __init__(
         self,
@@ -64,8 +65,8 @@ class Tables:
         span_ms: int,
         output: str,
     ) -> None:
-        """`more`: the counts of orders, calls and turns. Those of an order say in which tables they belong:
-        `of_queues`, `of_tenants`, `of_runs`."""
+        """Computes the figures. `more` are the counts of orders, calls and turns. Those of an order say in which tables
+        they belong: `of_queues`, `of_tenants`, `of_runs`."""
         self._redeliveries, self._found, self._output = redeliveries.where("reason IS NOT NULL"), found, output
         self._lost_kinds = [*lost_kinds, Kind.CORRUPTED]
         counts = union_all(
@@ -81,7 +82,8 @@ class Tables:
         self._figures = materialize(figures, f"{output}/stage/figures")
 
     def collect(self, **more: DataFrame) -> tuple[Totals, Rows]:
-        """The sums over all queues; and the tables that do not depend on the verdict, and `more`."""
+        """Returns the sums over all queues, and the rows of `more` and of the tables that do not depend on the
+        verdict."""
         rows = collect_all(
             sums=self._select("queues").selectExpr(*add_up(_COUNTS)).selectExpr("*", *_ORDER),
             findings=select_examples(self._found),
@@ -100,8 +102,9 @@ class Tables:
         return totals, rows | {"redeliveries": [{"reason": why, "count": count} for why, count in again]}
 
     def write_groups(self, *, is_loss_known: bool, has_pools: bool = False) -> Rows:
-        """Unless the loss is known, its count and rate are null: 0 would claim a proof. Of pools, the rows are the
-        tenants that fared worst; without any, no earlier run's tables remain."""
+        """Writes the tables by queue, tenant, run and pool, and returns their first rows. Unless the loss is known, its
+        count and rate are null: 0 would claim a proof. Of pools, the rows are the tenants that fared worst; without
+        any, no earlier run's tables remain."""
         shown = {}
         for name, by in GROUPS.items():
             more = ["in_order AS longest", *CALL_COUNTS] if name == "queues" else []
@@ -123,7 +126,8 @@ class Tables:
         return {name: [] for name in POOL_TABLES} | rows
 
     def write_times(self) -> None:
-        """The tables by time and by reason. In `latencies`, the columns that name other kinds of group are null."""
+        """Writes the tables by time and by reason. In `latencies`, the columns that name other kinds of group are
+        null."""
         self._write(self._select_spans(), "spans")
         latencies = self._figures.where("grouping LIKE '% latencies'")
         self._write(latencies.selectExpr(*QUEUE, "from_ms", "messages", *_LATENCIES, "tenant", "run"), "latencies")
@@ -133,7 +137,8 @@ class Tables:
         return self._figures.where(f"grouping = '{grouping}'")
 
     def _select_spans(self) -> DataFrame:
-        """`again` counts later deliveries; the rest is of first ones. Spans without any delivery are omitted."""
+        """Selects the figures of deliveries for each span of time. `again` counts later deliveries; the rest is of
+        first ones. Spans without any delivery are omitted."""
         again = f"{' + '.join(REASONS)} AS again"
         return self._select("spans").selectExpr("from_ms", "messages", *_LATENCIES, again, _ORDER[1]).fillna(0)
 

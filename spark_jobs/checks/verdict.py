@@ -123,14 +123,14 @@ def describe_unended(totals: Totals, waiting: int) -> tuple[str, ...]:
 
 
 def _describe_lost_to_pops(totals: Totals) -> tuple[str, ...]:
-    """The price of single delivery, which changes no verdict."""
+    """Describes the messages that single delivery has cost, which change no verdict."""
     count = totals.of(Kind.LOST_TO_POP)
     text = f"{counted(count, 'message was', 'messages were')} being popped at a fault: the cost of single delivery"
     return (text,) if count else ()
 
 
 def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
-    """What the servers reported, which changes no verdict."""
+    """Describes what the servers reported of publishes, which changes no verdict."""
     if publishes is None:
         return ()
     counts = (
@@ -149,7 +149,7 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
 
 
 def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
-    """Why nothing can be proven, whatever was found."""
+    """Lists the reasons why nothing can be proven, whatever was found."""
     doubts: list[str] = []
     if integrity.gaps:
         touched = counted(totals.holes, "message") if totals.holes else "an unknown number of messages"
@@ -171,7 +171,7 @@ def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
 
 
 def _named(gaps: Sequence[Gap]) -> str:
-    """The kinds of gaps, and the files or servers concerned."""
+    """Names the kinds of gaps, and the files or servers concerned."""
     files: dict[str, list[str]] = {}
     for gap in gaps:
         name = "" if gap.kind is GapKind.NO_LAST else PurePosixPath(gap.path).name
@@ -189,6 +189,8 @@ def _few(names: Sequence[str]) -> str:
 
 
 class State(StrEnum):
+    """Names the three outcomes of an audit, each of which has its own exit code."""
+
     PROVEN = "proven"
     VIOLATED = "violated"
     UNPROVEN = "unproven"
@@ -199,7 +201,7 @@ EXIT_CODES = {State.PROVEN: 0, State.VIOLATED: 1, State.UNPROVEN: 3}
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`lost` None = not proven. `reasons`: one sentence each, for people."""
+    """Holds the outcome of an audit, with its `reasons` as sentences. `lost` is None if that number is not proven."""
 
     state: State
     lost: int | None
@@ -210,7 +212,7 @@ class Verdict:
         return f"{self.lost}" if self.lost is not None else "unproven"
 
     def loss_rate(self, totals: Totals) -> float | None:
-        """ε; None when the loss is not proven."""
+        """Returns ε, the share of acknowledged messages that are lost, or None if that is not proven."""
         return None if self.lost is None else self.lost / max(1, totals.acknowledged)
 
 
@@ -253,14 +255,14 @@ def decide_verdict(
 
 
 def describe_loss(gone: int, changed: int) -> str:
-    """The verdict's one figure, with its parts."""
+    """Says in a sentence how many messages are lost, counting those with a changed body."""
     text = counted(gone + changed, "acknowledged message is lost", "acknowledged messages are lost")
     return f"{text}: {gone} gone, and {changed} with a changed body" if changed else text
 
 
 def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) -> Verdict:
-    """The verdict on what clients saw (`spark_jobs.clients`), of which nothing is missing. `early`: the deliveries
-    before the end of a lease, of which those around an outage are no findings."""
+    """Decides the verdict on what clients saw (`spark_jobs.clients`), of which nothing is missing. `early`: the
+    deliveries before the end of a lease, of which those around an outage are no findings."""
     waiting = totals.of(Kind.NOT_RECEIVED)
     missing = waiting if is_drained else 0
     wrong = [describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
@@ -283,7 +285,7 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
 
 
 def format_figures(totals: Totals, verdict: Verdict) -> str:
-    """The figures and the state of one view."""
+    """Formats the figures and the state of one view."""
     return (
         f"acknowledged {totals.acknowledged} lost {verdict.lost_text} duplicates {totals.duplicates} "
         f"(λ {totals.duplicate_rate:.2g}) out-of-order {totals.out_of_order:.3%} "
@@ -292,5 +294,5 @@ def format_figures(totals: Totals, verdict: Verdict) -> str:
 
 
 def format_verdict_line(totals: Totals, verdict: Verdict, report: str) -> str:
-    """The last line of a run's output."""
+    """Formats the last line of a run's output."""
     return f"verdict: {format_figures(totals, verdict)} report {report}"

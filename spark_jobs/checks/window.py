@@ -5,7 +5,7 @@
     may explain    │ judged                   │ explains; not judged            └── margin ─────┘
 
 A running server has not closed its file. That is no gap if its lines extend to `needed`: everything that it logged
-before its latest line is written, and an idle server logs signs of lifecycle. A server that was killed proves nothing
+before its latest line is written, and an idle server logs signs of life. A server that was killed proves nothing
 between its last line and the start of the next incarnation.
 
 Events missing within the window are a gap: nothing is proven. Events missing before or after it may explain an apparent
@@ -46,7 +46,8 @@ class _Position(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """Times in ms, both ends inclusive. `since_ms` 0: from the beginning of the journal."""
+    """Describes the period that an audit judges. Both ends are inclusive, and a `since_ms` of 0 means the beginning of
+    the journal."""
 
     since_ms: int
     until_ms: int
@@ -65,7 +66,7 @@ class Window:
         return replace(integrity, gaps=gaps, before=before, after=after)
 
     def _position_of(self, gap: Gap) -> _Position | None:
-        """None: so early or so late that it does not matter."""
+        """Returns where the gap lies relative to the window, or None if it is too early or too late to matter."""
         if gap.until_ms is not None and gap.until_ms + self.skew_ms < self.since_ms:
             return _Position.BEFORE if gap.until_ms + self.skew_ms >= self.reach.from_ms else None
         if gap.from_ms is None or gap.from_ms - self.skew_ms <= self.until_ms:
@@ -73,7 +74,7 @@ class Window:
         return _Position.AFTER if gap.from_ms - self.skew_ms <= self.needed_ms else None
 
     def begun_with(self, began_ms: int) -> Window:
-        """Limited to the time since the journal began: nothing before that is logged, or missing."""
+        """Returns the window limited to the time since the journal began: nothing before that is logged, or missing."""
         return replace(self, since_ms=max(self.since_ms, min(began_ms, self.until_ms)))
 
     def __contains__(self, time_ms: int) -> bool:
@@ -83,43 +84,43 @@ class Window:
         return f"from {format_utc(self.since_ms)} until {format_utc(self.until_ms)}"
 
     def describe(self, totals: Totals) -> str:
-        """What became of its messages, in a sentence."""
+        """Says what became of its messages, in a sentence."""
         ended = totals.deleted + totals.ended_otherwise
         waiting = totals.acknowledged - ended - (totals.of(Kind.LOST) - totals.lost_older)
         return f"{self}: {counted(totals.acknowledged, 'message')} sent, {ended} ended, {waiting} not settled yet"
 
     def describe_unread(self, files: int) -> str:
-        """That so many files were not read, in a sentence."""
+        """Says in a sentence how many files were not read, and why."""
         parts = [f"before {format_utc(self.reach.from_ms)}"] * (self.reach.from_ms > 0)
         parts += [] if self.reach.until_ms is None else [f"after {format_utc(self.reach.until_ms)}"]
         return f"{counted(files, 'file was', 'files were')} not read: what happened {' or '.join(parts)} can't matter"
 
 
 def format_utc(ms: int) -> str:
-    """To the second; the number itself if there is no such date, as a million days ago."""
+    """Formats a time to the second in ISO 8601, or as a number of ms if there is no such date."""
     try:
         return f"{datetime.fromtimestamp(ms // 1_000, UTC):%Y-%m-%dT%H:%M:%SZ}"
     except (ValueError, OverflowError, OSError):
         return f"{ms} ms"
 
 
-_TELL_THE_SEND = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.LOST_TO_POP)
+_DATED_BY_SEND = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.LOST_TO_POP)
 """Their time is that of the send; for others, the address contains it."""
 _OF_A_MESSAGE = (Kind.DUPLICATE, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.ORPHAN, Kind.OLDER)
-_OF_ONE_HEARD_OF = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.CORRUPTED, Kind.POPPED_TWICE, Kind.LOST_TO_POP)
-_OF_A_STRANGER = (Kind.UNEXPECTED, Kind.NEVER_STORED)
+_OF_AN_ACTIVE_MESSAGE = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.CORRUPTED, Kind.POPPED_TWICE, Kind.LOST_TO_POP)
+_OF_AN_UNSENT_MESSAGE = (Kind.UNEXPECTED, Kind.NEVER_STORED)
 _OF_A_DELIVERY = (Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
 
 
 def is_within(window: Window | None, time_ms: str = "at_ms") -> str:
-    """Whether that time is in the window, as SQL."""
+    """Returns the SQL condition that the column `time_ms` lies in the window. Without a window it is always true."""
     return "true" if window is None else f"{time_ms} BETWEEN {window.since_ms} AND {window.until_ms}"
 
 
 def restrict_finding(found: Finding, window: Window, address_ms: int, *, is_active: bool) -> Finding | None:
     """Returns the finding as it counts in the window, if it does. `is_active`: its message has an event in it."""
     kind, at_ms = found.kind, found.at_ms or address_ms
-    sent_ms = at_ms if kind in _TELL_THE_SEND else address_ms
+    sent_ms = at_ms if kind in _DATED_BY_SEND else address_ms
     is_older, is_in_time = sent_ms < window.since_ms, sent_ms <= window.until_ms
     if kind in (Kind.LOST, Kind.PERHAPS_ENDED) and is_older and not is_active:
         if found.found_ms > window.until_ms:  # Only the store shows it, and not when it happened.
@@ -127,8 +128,8 @@ def restrict_finding(found: Finding, window: Window, address_ms: int, *, is_acti
         return found if found.found_ms in window else None
     counts = (
         kind in _OF_A_MESSAGE and sent_ms in window,
-        kind in _OF_ONE_HEARD_OF and is_in_time and (is_active or not is_older),
-        kind in _OF_A_STRANGER and not is_older and at_ms in window,
+        kind in _OF_AN_ACTIVE_MESSAGE and is_in_time and (is_active or not is_older),
+        kind in _OF_AN_UNSENT_MESSAGE and not is_older and at_ms in window,
         kind in (*_OF_A_DELIVERY, Kind.NOT_SENT) and at_ms in window,
         kind is Kind.STORED_CORRUPTED and is_in_time,
         kind is Kind.STILL_STORED and at_ms <= window.until_ms,

@@ -27,8 +27,9 @@ from spark_jobs.journal.tables import QUEUE
 
 
 def audit_clients(observations: DataFrame, output: str, rules: Rules, logged: DataFrame | None = None) -> Audit:
-    """Writes Parquet to `output`, and judges. Of the rules, `is_drained`, `skew_ms` and `bucket_ms` apply. `logged` are
-    the journal's findings: an early delivery that a fault explains there is no finding here."""
+    """Judges a run by what its clients observed, and writes the tables to `output` as Parquet. Of the rules,
+    `is_drained`, `skew_ms` and `bucket_ms` apply. `logged` are the journal's findings: an early delivery that a fault
+    explains there is no finding here."""
     explained = logged and logged.where(f"status = '{Status.EXPLAINED}'")
     try:
         return _audit_calls(tables.select_calls(observations, rules.skew_ms), output, rules, explained)
@@ -78,8 +79,8 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules, explained: DataFra
 
 
 def _with_due_time(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
-    """A message is due if a receive found its queue empty after it was acknowledged and visible, and after the lease of
-    each unanswered receive."""
+    """Adds the times that tell whether each message was due. A message is due if a receive found its queue empty after
+    it was acknowledged and visible, and after the lease of each unanswered receive."""
     queues = calls.groupBy("uid").agg(
         F.expr("max(IF(outcome = 'empty', began_us DIV 1000, 0)) AS asked_ms"),
         F.expr(f"max(IF({IS_UNANSWERED}, ended_us DIV 1000 + hidden_ms, 0)) AS taken_until_ms"),
@@ -89,7 +90,7 @@ def _with_due_time(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
 
 
 def _exclude_outages(transitions: DataFrame, calls: DataFrame) -> DataFrame:
-    """The redeliveries that no failure of the server explains: one that is killed may forget its leases."""
+    """Returns the redeliveries that no failure of the server explains: one that is killed may forget its leases."""
     outages = (
         calls.where("outcome = 'unknown'")
         .groupBy(F.expr("began_us DIV 1000000"))

@@ -29,14 +29,15 @@ _ON_THE_WAY = (Kind.CORRUPTED, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
 
 
 def can_compare(journal: Audit) -> bool:
-    """Whether the journal has every event."""
+    """Returns whether the journal has every event."""
     return journal.integrity.is_whole and not any((journal.totals.signs or {}).values())
 
 
 def compare_views(
     journal: Audit, clients: Audit, logged: DataFrame, seen: DataFrame, observations: DataFrame, output: str
 ) -> Differences:
-    """`logged` and `seen` are the lifecycles of the two views. Writes a finding for each message to `output`."""
+    """Finds where the journal and the clients contradict each other. `logged` and `seen` are the lifecycles of the two
+    views. Writes a finding for each message to `output`."""
     unanswered = observations.groupBy("queue").agg(F.expr(f"max({IS_UNANSWERED}) AS has_unanswered"))
     # An envelope hides from the journal the attributes that name a message.
     seen = seen.join(observations.where("is_wrapped"), _MESSAGE, "left_anti")
@@ -72,7 +73,8 @@ def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame)
 
 
 def _list_reordered(journal: Audit, clients: Audit, logged: DataFrame, unanswered: DataFrame) -> list[str]:
-    """The queues that only the journal has in order. It measures within shards, and counts a delivery that was lost."""
+    """Returns the queues that only the journal has in order. It measures within shards, and counts a delivery that was
+    lost."""
     in_order = {row["queue"] for row in journal.tables["queues"] if row["placed"] and not row["out_of_order"]}
     differing = in_order & {row["queue"] for row in clients.tables["queues"] if row["out_of_order"]}
     if not differing:

@@ -35,15 +35,16 @@ _NEVER = 1 << 62
 
 
 class Calls(NamedTuple):
-    """When the call of each message began and ended, both inclusive."""
+    """Holds when the call of each message began and ended, both inclusive."""
 
     began: Numbers
     ended: Numbers
 
 
 def linearize(sends: Calls, receives: Calls, responses: Numbers, positions: Numbers) -> tuple[Numbers, Numbers]:
-    """The place of each message among the sends and among the receives, from 0. `responses`: a number that the messages
-    of one response share; `positions`: their order in it, which counts if it contradicts that of their sends."""
+    """Returns the place of each message among the sends and among the receives, from 0. `responses`: a number that the
+    messages of one response share; `positions`: their order in it, which counts if it contradicts that of their
+    sends."""
     sent, received = _find_places(sends, receives)
     by_position = np.lexsort((positions, responses))
     is_wrong = np.isin(responses, _find_disordered(sends, responses, by_position))
@@ -55,7 +56,7 @@ def linearize(sends: Calls, receives: Calls, responses: Numbers, positions: Numb
 
 
 def _find_disordered(sends: Calls, responses: Numbers, by_position: Numbers) -> list[int]:
-    """The responses in which a message stands behind one that was sent after it."""
+    """Returns the responses in which a message stands behind one that was sent after it."""
     found, present, latest = [], None, 0
     for response, began, ended in zip(*(column[by_position].data for column in (responses, *sends)), strict=True):
         if response != present:
@@ -77,7 +78,8 @@ def _find_places(sends: Calls, receives: Calls) -> tuple[Numbers, Numbers]:
 
 
 def _find_path(steps: Numbers, receives: Calls) -> Numbers:
-    """Its height at each step. Of n messages, step m is the begin of the send of m, and step n + m its end."""
+    """Finds a rising path that meets the most boxes, and returns its height at each step. Of n messages, step m is the
+    begin of the send of m, and step n + m its end."""
     count = len(steps) // 2
     bottoms, tops = (np.ascontiguousarray(column).data for column in receives)
     piles, taken = array("q"), array("q", [_NEVER]) * count
@@ -95,5 +97,5 @@ def _find_path(steps: Numbers, receives: Calls) -> Numbers:
 
 
 def _invert(order: Numbers) -> Numbers:
-    """The place of each number in a permutation."""
+    """Returns the place of each number in a permutation."""
     return np.argsort(order)

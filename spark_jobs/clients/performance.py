@@ -20,7 +20,7 @@ _BACKLOG_STEP_MS = 100
 
 
 class Latency(msgspec.Struct, frozen=True):
-    """Of the calls of one action."""
+    """Holds the number of one action's calls, and the median and 99th percentile of their durations."""
 
     calls: int
     p50_ms: float
@@ -28,7 +28,8 @@ class Latency(msgspec.Struct, frozen=True):
 
 
 class CallCount(msgspec.Struct, frozen=True):
-    """The calls of one action, of which some emptied the queues after the recorded ones, and some others failed."""
+    """Counts the calls of one action. `draining` ones emptied the queues at the end, and `failed` counts the failures
+    among the others."""
 
     calls: int
     draining: int = 0
@@ -36,8 +37,9 @@ class CallCount(msgspec.Struct, frozen=True):
 
 
 class Performance(msgspec.Struct, frozen=True, kw_only=True):
-    """None = unknown. `backlog`: the most messages that were due and not yet received; `wait_`: for how long. Neither
-    covers queues from which nobody received in the recording."""
+    """Holds the throughput, latencies and errors of a run or a recording. An unknown figure is None. `backlog` is the
+    most messages that were due and not yet received, and the `wait_` figures say how long they waited. Neither covers
+    queues from which nobody received in the recording."""
 
     sent: int
     sending_s: float
@@ -66,11 +68,13 @@ class Performance(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def slowest_p99_ms(self) -> float | None:
-        """Of any action but the receive, which waits for messages."""
+        """Returns the highest p99 latency of any action but the receive, which waits for messages."""
         return max((one.p99_ms for name, one in self.actions.items() if name != "ReceiveMessage"), default=None)
 
 
 class Pace(StrEnum):
+    """Says whether a run kept to its schedule, and who fell behind if it did not."""
+
     KEPT = "the server kept up"
     SERVER = "the server fell behind"
     GENERATOR = "the generator fell behind"
@@ -80,8 +84,8 @@ class Pace(StrEnum):
 def judge_pace(
     run: Performance, recorded: Performance | None, speed: float, *, has_paused: bool = False, has_queued: bool = False
 ) -> tuple[Pace, str]:
-    """The answer, and the sentences that support it. `has_paused`: the generator has put off receives;
-    `has_queued`: it has made sends wait for others of their FIFO group."""
+    """Decides whether the server kept up, and returns that with the sentences that support it. `has_paused`: the
+    generator has put off receives; `has_queued`: it has made sends wait for others of their FIFO group."""
     if run.planned_s is None or run.late_p99_ms is None:
         return Pace.NONE, "Each call was made as soon as possible."
     off = f" ({run.sending_s / run.planned_s - 1:+.1%})" if run.planned_s else ""
@@ -111,7 +115,7 @@ def judge_pace(
 
 
 def select_flow(messages: DataFrame) -> dict[str, DataFrame]:
-    """The waits and the backlog of messages with `ready_ms` and `received_ms`, one row each."""
+    """Returns the waits and the backlog of messages with `ready_ms` and `received_ms`, one row each."""
     waited = "if(received_ms IS NULL, NULL, greatest(received_ms - ready_ms, 0))"
     changes = union_all(
         messages.selectExpr(f"ready_ms DIV {_BACKLOG_STEP_MS} AS step", "1 AS change"),
@@ -125,7 +129,8 @@ def select_flow(messages: DataFrame) -> dict[str, DataFrame]:
 
 
 def measure_buckets(rows: Sequence[Mapping[str, Any]]) -> dict[str, Latency]:
-    """By action, from the `calls` that took up to `bound_ms`. A percentile is the bound of its bucket."""
+    """Computes each action's latency from histogram rows, which count the `calls` that took up to `bound_ms`. A
+    percentile is the bound of its bucket."""
     found = {}
     for action in {row["action"] for row in rows}:
         own = sorted((row["bound_ms"], row["calls"]) for row in rows if row["action"] == action)
@@ -136,8 +141,8 @@ def measure_buckets(rows: Sequence[Mapping[str, Any]]) -> dict[str, Latency]:
 
 
 def measure_run(seen: DataFrame, unconsumed: Sequence[str] = ()) -> Performance:
-    """From a run's observations. Latency counts from when a call was due, without the generator's lag.
-    `unconsumed`: the queues that were drained only at the end."""
+    """Measures the server's performance from a run's observations. Latency counts from when a call was due, without the
+    generator's lag. `unconsumed`: the queues that were drained only at the end."""
     seen = seen.withColumn("from_us", F.expr("if(due_us > 0, due_us, began_us)"))
     took, is_sent = "(ended_us - from_us - lag_us) / 1000", "event IN ('send', 'publish') AND outcome = 'ok'"
     is_delivery, is_failed = "event = 'receive' AND outcome = 'ok'", "outcome IN ('failed', 'unknown')"

@@ -13,7 +13,7 @@ from spark_jobs.checks.findings import COLUMNS, Kind
 
 
 class Rule(NamedTuple):
-    """A finding as SQL over a row that has the queue, tenant, run and address of a message."""
+    """Defines a finding as SQL over a row that has the queue, tenant, run and address of a message."""
 
     kind: Kind
     condition: str

@@ -39,7 +39,7 @@ _LABELS = [*QUEUE, "run", "is_fifo"]
 
 
 def select_calls(observations: DataFrame, skew_ms: int) -> DataFrame:
-    """The observations with the columns that name a queue. Each call begins `skew_ms` earlier."""
+    """Returns the observations with the columns that name a queue. Each call begins `skew_ms` earlier."""
     return (
         coalesce_if_small(observations)
         .where("queue != ''")
@@ -55,7 +55,8 @@ def select_calls(observations: DataFrame, skew_ms: int) -> DataFrame:
 
 
 def summarize_sends(calls: DataFrame) -> DataFrame:
-    """One row for each message whose send may have had an effect; `acknowledged_us` is null without a response."""
+    """Returns one row for each message whose send may have had an effect; `acknowledged_us` is null without a
+    response."""
     sends = aggregate(
         calls.where("event = 'send' AND outcome != 'failed'"),
         [*_LABELS, "sender", "index"],
@@ -74,8 +75,8 @@ def summarize_sends(calls: DataFrame) -> DataFrame:
 
 
 def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
-    """The deliveries and deletes, each with the `address`, `sender`, `index`, `copy` and `tenant` of its message. That
-    is the one whose send was answered with its id, or else the one that its body names."""
+    """Returns the deliveries and deletes, each with the `address`, `sender`, `index`, `copy` and `tenant` of its
+    message. That is the one whose send was answered with its id, or else the one that its body names."""
     steps = calls.where("event = 'receive' AND outcome = 'ok' OR event = 'delete' AND outcome != 'quit'")
     answered = sends.where("message_id != ''").selectExpr(*_ID, "sender AS its_sender", "index AS its_index")
     claimed = steps.groupBy(*_ID, "sender", "index").agg(F.min("ended_us").alias("first_us"))
@@ -97,8 +98,8 @@ def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
 
 
 def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
-    """As `spark_jobs.checks.messages`. `is_known`: acknowledged; `tries`: null if nobody sent it;
-    `first`: its first delivery."""
+    """Sums up each message in a row like those of `spark_jobs.checks.messages`. `is_known` means that its send was
+    acknowledged, `tries` is null if nobody sent it, and `first` is its first delivery."""
     seen = aggregate(
         steps,
         [*_LABELS, "address", "sender", "index", "copy"],
@@ -124,8 +125,8 @@ def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
 
 
 def mark_dead_letters(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
-    """A message that was never deleted has moved if it was received from a dead-letter queue: as often as it has such
-    copies, which look alike there."""
+    """Gives the fate `moved` to dead letters. A message that was never deleted has moved if it was received from a
+    dead-letter queue: as often as it has such copies, which look alike there."""
     found = calls.where(f"outcome = '{DEAD_LETTERED}'")
     dead = aggregate(found, ["sender", "index"], "size(collect_set(message_id)) AS dead_letters")
     is_moved = "fate = '' AND dead_letters >= count_if(fate = '') OVER (PARTITION BY sender, index)"
@@ -134,9 +135,10 @@ def mark_dead_letters(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
 
 
 def mark_expired(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
-    """A message `may_expire` if its retention ran out during the run, unless a long poll found its queue empty while it
-    should have been there. That proves nothing where groups can be held up, or receives went unanswered. Such a
-    message has ended if it was received, or the recording left it unread too. Of others, clients can't tell."""
+    """Marks the messages that have expired, or may have. A message `may_expire` if its retention ran out during the
+    run, unless a long poll found its queue empty while it should have been there. That proves nothing where groups can
+    be held up, or receives went unanswered. Such a message has ended if it was received, or the recording left it
+    unread too. Of others, clients can't tell."""
     queues = aggregate(calls, ["uid"], "max(ended_us) DIV 1000 AS end_ms", f"max({IS_UNANSWERED}) AS has_unanswered")
     freed = aggregate(calls.where("index >= 0"), _MESSAGE, "max(ended_us + 1000 * hidden_ms) AS began_us")
     polls = calls.where("outcome = 'empty' AND wait_ms > 0").select("uid", "began_us", "ended_us")
@@ -150,8 +152,8 @@ def mark_expired(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
 
 
 def build_transitions(steps: DataFrame) -> DataFrame:
-    """The deliveries, with the state that each met. `since_us`: when the earlier of this receive
-    and the one before began."""
+    """Returns the deliveries, with the state that each met. `since_us`: when the earlier of this receive and the one
+    before began."""
     by_client = Window.partitionBy("address", "client").orderBy("ended_us")
     lease_us = F.last(F.expr("IF(event = 'receive', began_us + 1000 * hidden_ms, NULL)"), True).over(by_client)
     is_sure = F.expr("event = 'delete' AND outcome = 'ok' AND ended_us < lease_us")
@@ -176,8 +178,8 @@ def build_transitions(steps: DataFrame) -> DataFrame:
 
 
 def find_places(lifecycles: DataFrame) -> DataFrame:
-    """As `spark_jobs.checks.order.rank_messages`, by SCOPE; one task orders each. A FIFO group has one consumer at a
-    time, so there a receive counts from its end."""
+    """Ranks the messages of each SCOPE by send and by receive, as `spark_jobs.checks.order.rank_messages` does. One
+    task orders each scope. A FIFO group has one consumer at a time, so there a receive counts from its end."""
     placed = lifecycles.where("is_known AND deliveries > 0")
     scopes = union_all(
         placed.withColumns({"is_whole": F.lit(True), "tenant": F.lit(""), "is_fifo": F.lit(False)}),
@@ -213,9 +215,9 @@ def _add_places(table: pa.Table, kept: Sequence[str]) -> pa.Table:
 
 
 def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFrame, places: DataFrame) -> DataFrame:
-    """As `spark_jobs.checks.fifo.select_timeline`, with times in µs, and the places in a group for sequence numbers.
-    Excluded are messages that were never received, deliveries after a delete, and responses whose leases may all have
-    ended before they arrived."""
+    """Builds the timeline of FIFO groups, like `spark_jobs.checks.fifo.select_timeline` but with times in µs, and with
+    the places in a group as sequence numbers. Excluded are messages that were never received, deliveries after a
+    delete, and responses whose leases may all have ended before they arrived."""
     sent = lifecycles.selectExpr("address", f"'{EventName.SENT}' AS event", "sent_us AS time_ms")
     deleted = steps.where("event = 'delete'").selectExpr(
         "address", f"'{EventName.DELETED}' AS event", "began_us AS time_ms"

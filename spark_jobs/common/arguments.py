@@ -28,46 +28,47 @@ _MASTER = re.compile(r"local|local\[(\*|[1-9][0-9]*)(, *[0-9]+)?\]|local-cluster
 
 
 class NoOutput(JobError):
-    """The output directory can't be written to."""
+    """Raised when the output directory can't be written to, is in use, or has files that a job must not replace."""
 
 
 def duration_ms(text: str) -> int:
-    """0 or more. Raises argparse.ArgumentTypeError, like the other argparse types here."""
+    """Parses a number of milliseconds, which may be 0. Raises argparse.ArgumentTypeError, like the other argparse types
+    here."""
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"{text!r} is not a number of milliseconds")
     return int(text)
 
 
 def count(text: str) -> int:
-    """0 or more."""
+    """Parses a whole number of 0 or more."""
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"{text!r} is not a count")
     return int(text)
 
 
 def positive_count(text: str) -> int:
-    """1 or more."""
+    """Parses a whole number of 1 or more."""
     if not (number := count(text)):
         raise argparse.ArgumentTypeError("at least 1 is needed")
     return number
 
 
 def port(text: str) -> int:
-    """A TCP port to listen on."""
+    """Parses a TCP port to listen on."""
     if not (text.isascii() and text.isdigit() and 0 < int(text) < 1 << 16):
         raise argparse.ArgumentTypeError(f"{text!r} is not a port: give one from 1 to 65535")
     return int(text)
 
 
 def span_ms(text: str) -> int:
-    """1 or more."""
+    """Parses a number of milliseconds, which must be at least 1."""
     if not (length := duration_ms(text)):
         raise argparse.ArgumentTypeError("a span is at least one millisecond")
     return length
 
 
 def speed(text: str) -> float:
-    """A factor of SPEED_MIN or more; 0 = without pauses."""
+    """Parses a speed factor of SPEED_MIN or more, or 0, which means as fast as possible."""
     try:
         factor = float(text)
     except ValueError:
@@ -78,7 +79,7 @@ def speed(text: str) -> float:
 
 
 def endpoint(text: str) -> str:
-    """A server's URL, without a password in it, which no client would use."""
+    """Parses a server's URL, and drops any password in it, which no client would use."""
     try:
         parts = urlsplit(text)
         is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
@@ -90,22 +91,22 @@ def endpoint(text: str) -> str:
 
 
 def remove_passwords(text: str) -> str:
-    """Without the `user:password@` of each URL in it, and without the values of its password parameters; or without
-    the passwords of a key=value string."""
+    """Returns the text without the `user:password@` of each URL in it, and without the values of its password
+    parameters; or without the passwords of a key=value string."""
     if re.match(r"(--[\w-]+=)?\s*\w+\s*=", text):
         text = conninfo.remove_secrets(text)
     return re.sub(r"([?&](?:ssl)?password=)[^&\s]*", r"\1", re.sub(r"://[^/\s@]*:[^/\s]*@", "://", text))
 
 
 def heap(text: str) -> str:
-    """A heap size, as the JVM parses it."""
+    """Checks that the text is a heap size for the JVM, and returns it."""
     if not _HEAP.fullmatch(text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a heap size: give one such as 512m or 2g")
     return text
 
 
 def master(text: str) -> str:
-    """Where Spark runs, as it parses it."""
+    """Checks that the text names a Spark master, and returns it."""
     if not _MASTER.fullmatch(text):
         raise argparse.ArgumentTypeError(
             f"{text!r} is not a Spark master: give one such as local[2], spark://HOST:7077 or yarn"
@@ -114,7 +115,7 @@ def master(text: str) -> str:
 
 
 def location(text: str) -> str:
-    """A path or a URL that Spark reads or writes, as `qualify` returns it."""
+    """Parses a path or a URL that Spark reads or writes, as `qualify` returns it."""
     if not text:
         raise argparse.ArgumentTypeError("it is empty: name a directory")
     try:
@@ -126,13 +127,13 @@ def location(text: str) -> str:
 
 
 def optional_location(text: str) -> str:
-    """The same, or "" for none."""
+    """Parses a path or a URL like `location`, but accepts "" for none."""
     return text and location(text)
 
 
 def check_journal_dirs(folders: Iterable[str]) -> None:
-    """Raises NoJournal for a local directory that does not exist, or is not a journal but has one in it, as a data
-    directory and the output of `make audit` have."""
+    """Checks the local journal directories, without Spark. Raises NoJournal for a local directory that does not exist,
+    or is not a journal but has one in it, as a data directory and the output of `make audit` have."""
     for folder in filter(None, map(local_journal, folders)):
         if not folder.is_dir():
             raise NoJournal(f"{folder} is not a directory: name the one that `cqs serve --journal full` writes to.")
@@ -142,7 +143,7 @@ def check_journal_dirs(folders: Iterable[str]) -> None:
 
 
 def escape_glob(path: str) -> str:
-    """The path, escaped for Spark's readers, which would treat these characters as a pattern."""
+    """Returns the path, escaped for Spark's readers, which would treat these characters as a pattern."""
     return re.sub(_PATTERN, r"\\\g<0>", path)
 
 

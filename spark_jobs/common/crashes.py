@@ -1,4 +1,5 @@
-"""Python ends with 1 after an exception, which is the code of the verdict "violated". Imports nothing that may fail."""
+"""Gives a crashed job the exit code 2. Python ends with 1 after an exception, which is the code of the verdict
+"violated". Imports nothing that may fail."""
 
 from __future__ import annotations
 
@@ -7,7 +8,7 @@ from types import TracebackType
 
 
 def exit_on_crash() -> None:
-    """From now on an exception that nothing catches ends this process with 2, after its traceback."""
+    """Makes an uncaught exception end this process with the code 2, after its traceback."""
 
     def end(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
         sys.__excepthook__(kind, error, trace)

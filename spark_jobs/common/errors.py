@@ -4,33 +4,33 @@ from __future__ import annotations
 
 
 class JobError(Exception):
-    """One line, shown without a traceback."""
+    """Raised when a job can't go on. Its text is one line, which is shown without a traceback."""
 
 
 class NoJournal(JobError):
-    """The directory does not exist or contains no journal."""
+    """Raised when the directory does not exist or contains no journal."""
 
 
 class UnknownVersion(JobError):
-    """The journal was written by another version, whose format this one does not know."""
+    """Raised when the journal was written by another version, whose format this one does not know."""
 
 
 class BadWorkload(JobError):
-    """A workload that can't be played."""
+    """Raised for a workload that can't be played."""
 
 
 class EndpointFailed(JobError):
-    """A server under test refuses calls, or no longer answers."""
+    """Raised when a server under test refuses calls, or no longer answers."""
 
 
 class TaskRefused(JobError):
-    """A task of a replay may not start, since its calls might be made twice."""
+    """Raised when a task of a replay may not start, since its calls might be made twice."""
 
 
 class NoStore(JobError):
-    """There is no CQS store at that place."""
+    """Raised when the named store is missing or can't be read, or its options are wrong."""
 
 
 class StoreInUse(JobError):
-    """A server is using it: without a window, messages sent and deleted in the meantime would look like orphans and
-    losses."""
+    """Raised when a server is using the store and the audit has no window. Messages sent and deleted in the meantime
+    would look like orphans and losses."""

@@ -24,7 +24,7 @@ _DISK_FULL = "No space left on device"
 
 
 def describe_failure(error: BaseException, memory: str) -> str:
-    """One sentence; `memory`: the JVM's heap limit."""
+    """Explains a failure of Spark in one line. `memory` is the JVM's heap limit."""
     text = str(error)
     if any(word in text for word in _FULL):
         return f"Spark's JVM ran out of its heap of {memory}: allow it more with --memory."
@@ -46,20 +46,21 @@ def describe_failure(error: BaseException, memory: str) -> str:
 
 
 def report_failure(text: str) -> int:
-    """Reports it on standard error; returns the exit code for a command that could not run."""
+    """Writes the text to standard error, and returns the exit code of a command that could not run."""
     sys.stderr.write(f"audit: {text}\n")
     return 2
 
 
 def _cause(text: str) -> str:
-    """The last exception raised in a task, or the first line."""
+    """Returns the last exception raised in a task, or the first line."""
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     raised = [line for line in lines if _is_raised(line)]
     return (raised[-1] if raised else lines[0] if lines else "it did not say why")[:_LINE_MAX]
 
 
 def _is_raised(line: str) -> bool:
-    """Such as `ValueError: …` or `cqs.client.errors.CallFailed: …`, as Python writes it."""
+    """Returns whether the line names an exception, such as `ValueError: …` or `cqs.client.errors.CallFailed: …`, as
+    Python writes it."""
     name, colon, _ = line.partition(": ")
     return (
         bool(colon)

@@ -30,45 +30,45 @@ _FILE_URL = re.compile(r"file:(?://)?(/(?!/).*)")
 
 
 class NoFile(JobError, FileNotFoundError):
-    """There is no file at a URL."""
+    """Raised when there is no file at a URL."""
 
 
 def is_url(path: str) -> bool:
-    """Whether it has a scheme."""
+    """Returns whether the path has a scheme."""
     return _URL.match(path) is not None
 
 
 def local_path(path: str) -> Path | None:
-    """The path for Python's own file calls; None if only Hadoop can serve it."""
+    """Returns the path for Python's own file calls; None if only Hadoop can serve it."""
     if not is_url(path):
         return Path(path)
     return Path(match[1]) if (match := _FILE_URL.fullmatch(path)) else None
 
 
 def local_journal(folder: str) -> Path | None:
-    """The same for a journal directory, whose URL may be a pattern that Spark expands."""
+    """Returns the local path of a journal directory, or None if its URL is remote or a pattern that Spark expands."""
     return None if is_url(folder) and re.search(r"[*?\[{]", folder) else local_path(folder)
 
 
 def needs_spark(*paths: str | None) -> bool:
-    """Whether one of them can be used only while a session runs."""
+    """Returns whether one of the paths can be used only while a Spark session runs."""
     return any(local_path(path) is None for path in paths if path)
 
 
 def local_folder(output: str) -> Path:
-    """Where a run keeps what must be on this machine: the output itself if that is local, otherwise a directory below
-    `build` that is always the same for this URL. It may not exist yet."""
+    """Returns where a run keeps what must be on this machine: the output itself if that is local, otherwise a directory
+    below `build` that is always the same for this URL. It may not exist yet."""
     digest = hashlib.sha256(os.fsencode(output.rstrip("/"))).hexdigest()
     return local_path(output) or Path("build", f"audit-{digest[:12]}")
 
 
 def join(folder: str, name: str) -> str:
-    """The path of a file in that directory."""
+    """Returns the path of a file in that directory."""
     return f"{folder.removesuffix('/')}/{name}" if is_url(folder) else str(Path(folder, name))
 
 
 def exists(path: str) -> bool:
-    """Whether it is a file or a directory."""
+    """Returns whether there is a file or a directory at the path."""
     if local := local_path(path):
         return local.exists()
     with _hadoop(path) as (files, place):
@@ -76,7 +76,7 @@ def exists(path: str) -> bool:
 
 
 def is_dir(path: str) -> bool:
-    """False if it does not exist."""
+    """Returns whether the path exists and is a directory."""
     if local := local_path(path):
         return local.is_dir()
     with _hadoop(path) as (files, place):
@@ -84,7 +84,7 @@ def is_dir(path: str) -> bool:
 
 
 def find(folder: str, pattern: str) -> list[str]:
-    """The sorted paths of the files in a journal directory whose names match the pattern, hidden ones too."""
+    """Returns the sorted paths of the files in a journal directory whose names match the pattern, hidden ones too."""
     if local := local_journal(folder):
         return sorted(map(str, local.glob(pattern)))
     with _hadoop(join(folder, pattern)) as (files, place):
@@ -111,12 +111,12 @@ def to_url(path: str) -> str:
 
 
 def open_file(path: str) -> BinaryIO:
-    """The file, for reading and seeking."""
+    """Opens the file for reading and seeking."""
     return local.open("rb") if (local := local_path(path)) else io.BufferedReader(_HadoopFile(path))
 
 
 def read(path: str) -> bytes:
-    """The whole file."""
+    """Reads the whole file."""
     with open_file(path) as file:
         return file.read()
 
@@ -203,7 +203,7 @@ class _HadoopFile(io.RawIOBase):
 
 @contextmanager
 def _hadoop(url: str) -> Iterator[tuple[Any, Any]]:
-    """Hadoop's FileSystem and Path."""
+    """Yields Hadoop's FileSystem and Path for the URL, and turns their errors into JobError."""
     context: Any = SparkContext._active_spark_context
     if context is None:
         raise JobError(f"{url} can't be used before Spark has started.")

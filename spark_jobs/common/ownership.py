@@ -23,8 +23,8 @@ OF_REPLAY = ("observations", "clients", "differences")
 def claim_output(
     output: str, inputs: Iterable[str], *, results: str, tables: Collection[str] = (), others: Collection[str] = ()
 ) -> None:
-    """Enters the names into the manifest. `results` is that of the job's JSON file. Raises NoOutput, and then has
-    changed nothing."""
+    """Checks that the job may replace these entries of `output`, and enters their names into the manifest. `results` is
+    that of the job's JSON file. Raises NoOutput, and then has changed nothing."""
     names, manifest = {results, *tables, *others}, files.join(output, MANIFEST)
     check_inputs_outside(output, names, inputs)
     try:
@@ -53,7 +53,7 @@ def check_inputs_outside(output: str, names: Iterable[str], inputs: Iterable[str
 
 
 def refuse(path: object) -> NoOutput:
-    """The error for an entry that is somebody else's."""
+    """Returns the error for an entry that is somebody else's."""
     return NoOutput(
         f"This run would replace {path}, which may not be an audit's: move it away, or name another --output."
     )
@@ -74,7 +74,7 @@ def _has_results(path: str) -> bool:
 
 
 def _is_table(path: str) -> bool:
-    """Whether it is a directory with only Spark's files, at any depth."""
+    """Returns whether it is a directory with only Spark's files, at any depth."""
     return files.is_dir(path) and all(
         _OF_SPARK.fullmatch(entry.rpartition("/")[2]) or _is_table(entry) for entry in files.find(path, "*")
     )

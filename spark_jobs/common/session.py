@@ -83,8 +83,8 @@ STEPS_A_PARTITION = 300_000
 
 
 def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]:
-    """SMALL if these local directories hold little that was written since then (by the clock of `os.stat`); otherwise a
-    number of shuffle partitions that fits the data. Nothing on a cluster."""
+    """Chooses Spark's settings by the size of the journal files that were modified since `since_s`. Returns no settings
+    on a cluster, or if a folder is not local."""
     here = [path for folder in folders if (path := local_journal(folder))]
     if len(here) < len(folders):
         return {}
@@ -115,22 +115,22 @@ def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> No
 
 
 def _bytes_of(path: Path, since_s: float) -> int:
-    """0 when it is older, or when a running server has just renamed it."""
+    """Returns the file's size, or 0 when it is older, or when a running server has just renamed it."""
     try:
-        told = path.stat()
+        status = path.stat()
     except OSError:
         return 0
-    return told.st_size if told.st_mtime >= since_s else 0
+    return status.st_size if status.st_mtime >= since_s else 0
 
 
 def is_submitted() -> bool:
-    """Whether the process was started by `spark-submit`. In YARN's cluster mode none of Spark's shell scripts runs
-    before the driver, and the only sign is the port of the JVM that has started it."""
+    """Returns whether the process was started by `spark-submit`. In YARN's cluster mode none of Spark's shell scripts
+    runs before the driver, and the only sign is the port of the JVM that has started it."""
     return "PYSPARK_GATEWAY_PORT" in os.environ or "SPARK_ENV_LOADED" in os.environ
 
 
 def _is_connect() -> bool:
-    """Whether PySpark would make a Spark Connect session. `spark-submit --remote` sets SPARK_REMOTE."""
+    """Returns whether PySpark would make a Spark Connect session. `spark-submit --remote` sets SPARK_REMOTE."""
     if "SPARK_REMOTE" in os.environ or "SPARK_CONNECT_MODE_ENABLED" in os.environ:
         return True
     mode = os.environ.get("SPARK_API_MODE", "").lower()
@@ -138,13 +138,13 @@ def _is_connect() -> bool:
 
 
 def is_local(master: str) -> bool:
-    """Whether tasks run in the driver's JVM."""
+    """Returns whether tasks run in the driver's JVM."""
     return master.partition("[")[0] == "local"
 
 
 def qualify(path: str) -> str:
-    """The path, such that Python and Spark mean the same by it. Under `spark-submit`, one without a scheme is on the
-    cluster's default file system, and becomes a URL unless that is the local one. Needs no session."""
+    """Returns the path, such that Python and Spark mean the same by it. Under `spark-submit`, one without a scheme is
+    on the cluster's default file system, and becomes a URL unless that is the local one. Needs no session."""
     if is_url(path) or not is_submitted() or _is_connect():
         return path
     pyspark.SparkContext._ensure_initialized()
@@ -164,10 +164,10 @@ def start_session(
     settings: Mapping[str, str] | None = None,
     classes: str | None = None,
 ) -> SparkSession:
-    """A new session, or the one that is already running; `settings` are applied on top. Workers use this interpreter;
-    another one would lack its packages. Sums wrap around: one damaged number, up to 2⁶³, must not end a job. `classes`:
-    the JVM's option about an archive of its classes; None: it maps the one that is kept. Raises JobError under
-    Spark Connect."""
+    """Starts a Spark session, or returns the one that is running, with `settings` applied on top. Workers use this
+    interpreter; another one would lack its packages. Sums wrap around: one damaged number, up to 2⁶³, must not end a
+    job. `classes`: the JVM's option about an archive of its classes; None: it maps the one that is kept. Raises
+    JobError under Spark Connect."""
     if _is_connect():
         raise JobError(NO_CONNECT)
     wanted = REQUIRED | dict(settings or {})
@@ -188,7 +188,7 @@ def start_session(
             .config("spark.python.sql.dataFrameDebugging.enabled", "false")
         )
         java = wanted.get(JAVA_OPTIONS, "-XX:+UseParallelGC")
-        wanted[JAVA_OPTIONS] = f"{java} {_mapped() if classes is None else classes}"
+        wanted[JAVA_OPTIONS] = f"{java} {_read_archive_option() if classes is None else classes}"
     for key, value in wanted.items():
         builder = builder.config(key, value)
     builder = builder.config("spark.sql.session.timeZone", "UTC").config("spark.sql.ansi.enabled", "false")
@@ -198,16 +198,16 @@ def start_session(
 
 
 def write_archive_option(path: Path) -> str:
-    """The option of a JVM that writes the archive of its classes when it ends."""
+    """Returns the option of a JVM that writes the archive of its classes when it ends."""
     return f'"-XX:ArchiveClassesAtExit={path}" {_SILENT}'
 
 
-def _mapped() -> str:
+def _read_archive_option() -> str:
     return f'"-XX:SharedArchiveFile={ARCHIVE}" {_SILENT}' if os.path.exists(ARCHIVE) else ""
 
 
 def driver_address(spark: SparkSession) -> tuple[str, str]:
-    """The host at which tasks reach the driver, and the one that it listens on."""
+    """Returns the host at which tasks reach the driver, and the one that it listens on."""
     conf = spark.sparkContext.getConf()
     host = conf.get("spark.driver.host", "127.0.0.1") or "127.0.0.1"
     return host, conf.get("spark.driver.bindAddress", host) or host
@@ -215,9 +215,10 @@ def driver_address(spark: SparkSession) -> tuple[str, str]:
 
 @contextmanager
 def interruptible(spark: SparkSession, said: str = "interrupted, and nothing is proven") -> Iterator[None]:
-    """Within it, SIGINT and SIGTERM end this process with 128 + their number, by SystemExit in the main thread, and
-    print `said`. The JVM is ended first: otherwise stopping it would wait for a running job. Where Python ignores the
-    SystemExit, in a finalizer, the process ends once something fails without the JVM, or the block ends."""
+    """Makes SIGINT and SIGTERM within the block print `said` and end this process with 128 + their number, by
+    SystemExit in the main thread. The JVM is ended first: otherwise stopping it would wait for a running job. Where
+    Python ignores the SystemExit, in a finalizer, the process ends once something fails without the JVM, or the block
+    ends."""
 
     codes: list[int] = []
 

@@ -66,18 +66,18 @@ def name_hour(time_ms: int) -> str:
 
 
 def to_spark(schema: pa.Schema) -> StructType:
-    """Converts the schema."""
+    """Converts an Arrow schema to Spark's."""
     return from_arrow_schema(schema)
 
 
 def materialize(rows: DataFrame, path: str) -> DataFrame:
-    """The same rows, computed once for further use: read from `path`, or, if a shuffle has one partition, held by Spark
-    until nothing refers to them."""
+    """Returns the same rows, computed once for further use: read from `path`, or, if a shuffle has one partition, held
+    by Spark until nothing refers to them."""
     return rows.localCheckpoint().coalesce(1) if is_small(rows) else write_parquet(rows, path)
 
 
 def collect_all(**tables: DataFrame) -> dict[str, list[dict[str, Any]]]:
-    """The rows of each, ready for JSON, in a single Spark job."""
+    """Collects the rows of each table, ready for JSON, in a single Spark job."""
     found: dict[str, list[dict[str, Any]]] = {name: [] for name in tables}
     parts = [
         rows.selectExpr(f"'{name}'", "to_json(struct(*), map('ignoreNullFields', 'false'))")
@@ -89,39 +89,40 @@ def collect_all(**tables: DataFrame) -> dict[str, list[dict[str, Any]]]:
 
 
 def aggregate(rows: DataFrame, by: Sequence[str], *columns: str) -> DataFrame:
-    """One row per group with these aggregates. They are SQL, since each node of a Column costs calls to the JVM."""
+    """Returns one row per group with these aggregates. They are SQL, since each node of a Column costs calls to the
+    JVM."""
     return rows.groupBy(*by).agg(*map(F.expr, columns))
 
 
 def coalesce_if_small(rows: DataFrame) -> DataFrame:
-    """The same rows; in one partition if a shuffle has one too (`spark_jobs.common.session.SMALL`): then joins and
-    aggregations need no shuffle, which costs more than the work on few rows."""
+    """Puts the rows into one partition if the session is for small data (`spark_jobs.common.session.SMALL`). Joins and
+    aggregations then need no shuffle, which costs more than the work on few rows."""
     return rows.coalesce(1) if is_small(rows) else rows
 
 
 def partition_by(rows: DataFrame, *names: str) -> DataFrame:
-    """The same rows; those with equal values in these columns are in the same partition."""
+    """Puts rows with equal values in these columns into the same partition."""
     return rows.coalesce(1) if is_small(rows) else rows.repartition(*names)
 
 
 def union_all(*parts: DataFrame) -> DataFrame:
-    """The union of all rows, gathered. Missing columns are null."""
+    """Returns the rows of all parts, with their columns matched by name. Missing columns are null."""
     return coalesce_if_small(reduce(lambda one, other: one.unionByName(other, allowMissingColumns=True), parts))
 
 
 def local_frame(spark: SparkSession, rows: Iterable[tuple[Any, ...]], schema: str | StructType) -> DataFrame:
-    """Rows that the driver holds, gathered. They are part of the plan: no task starts Python to read them, as with
-    `createDataFrame`, and what follows from there being none is left out of the plan. Not so on Spark 3."""
+    """Makes a DataFrame of rows that the driver holds. They are part of the plan: no task starts Python to read them,
+    as with `createDataFrame`, and what follows from there being none is left out of the plan. Not so on Spark 3."""
     if IS_SPARK_3:
         return coalesce_if_small(spark.createDataFrame(list(rows), schema))
 
     fields = StructType.fromDDL(schema) if isinstance(schema, str) else schema
     assert isinstance(fields, StructType)
-    told = to_arrow_schema(fields)
-    table = pa.Table.from_pylist([dict(zip(told.names, row, strict=True)) for row in rows], schema=told)
+    arrow_schema = to_arrow_schema(fields)
+    table = pa.Table.from_pylist([dict(zip(arrow_schema.names, row, strict=True)) for row in rows], schema=arrow_schema)
     return coalesce_if_small(spark.createDataFrame(table))
 
 
 def is_small(rows: DataFrame) -> bool:
-    """Whether their session is one for small data, in which planning a query costs more than running it."""
+    """Returns whether the rows' session is for small data, where planning a query costs more than running it."""
     return rows.sparkSession.conf.get("spark.sql.shuffle.partitions") == "1"

@@ -23,7 +23,7 @@ _TASKS_PER_CORE = 2
 
 
 def write_archive(path: Path) -> None:
-    """The source of both packages, from wherever they are installed. Raises OSError."""
+    """Zips the source of `cqs` and `spark_jobs`, from wherever they are installed. Raises OSError."""
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
         for package in (cqs, spark_jobs):
             root = Path(package.__file__ or "").parent
@@ -32,8 +32,9 @@ def write_archive(path: Path) -> None:
 
 
 def prepare_workers(spark: SparkSession, folders: Sequence[str], output: str, needed: Sequence[str] = NEEDED) -> None:
-    """Sends them the code unless `spark-submit` has, and raises JobError for what one of them lacks. Does nothing on
-    one machine. Spark would take a folder that a worker can't see for an empty one."""
+    """Sends the code to a cluster's workers unless `spark-submit` has, and raises JobError if one lacks a package or
+    can't see a folder. Does nothing on one machine. Spark would take a folder that a worker can't see for an empty
+    one."""
     context = spark.sparkContext
     if is_local(context.master or ""):
         return
@@ -50,7 +51,7 @@ def prepare_workers(spark: SparkSession, folders: Sequence[str], output: str, ne
     modules = ["spark_jobs", *needed]
 
     def look(_: object) -> list[tuple[str, list[str], list[str]]]:
-        """Is sent by value, and so may use only the standard library."""
+        """Reports what this worker lacks. It is sent by value, and so may use only the standard library."""
         import importlib.util
         import os
         import socket

@@ -20,8 +20,8 @@ _DAY = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]"
 
 
 def is_archive(folder: str) -> bool:
-    """Whether it is a `journal_url`, rather than a folder with journal files directly in it. Some clusters serve such
-    folders at `s3://` through Hadoop."""
+    """Returns whether the folder is a `journal_url`, and not one with journal files directly in it. Some clusters serve
+    such folders at `s3://` through Hadoop."""
     if folder.startswith("s3://"):
         with suppress(JobError):
             return not (is_submitted() and has_journal_files(folder))
@@ -30,7 +30,7 @@ def is_archive(folder: str) -> bool:
 
 
 def has_journal_files(folder: str) -> bool:
-    """Whether there are any directly in it."""
+    """Returns whether there are journal files directly in the folder."""
     return bool(files.find(folder, "*.jsonl*"))
 
 
@@ -51,7 +51,7 @@ def describe_unreadable(url: str, error: Exception) -> str:
 
 
 def parse_hour_ms(key: str) -> int | None:
-    """The start of the hour in which the file was uploaded; None if it is not in the folder of an hour."""
+    """Returns the start of the hour in which the file was uploaded; None if it is not in the folder of an hour."""
     try:
         return int(datetime.strptime(key[:14], "%Y-%m-%d/%H/").replace(tzinfo=UTC).timestamp()) * 1_000
     except ValueError:
@@ -59,8 +59,8 @@ def parse_hour_ms(key: str) -> int | None:
 
 
 def find_first_hour_ms(archive: Archive) -> int | None:
-    """The earliest hour that has a file; None if there is no file. Lists no further. Raises OSError, and JobError if
-    all files are in other folders."""
+    """Returns the earliest hour that has a file; None if there is no file. Lists no further. Raises OSError, and
+    JobError if all files are in other folders."""
     stray = ""
     for entry in archive.list_all():
         if (hour_ms := parse_hour_ms(entry.key)) is not None:
@@ -72,7 +72,7 @@ def find_first_hour_ms(archive: Archive) -> int | None:
 
 
 def read_file(archive: Archive, key: str) -> bytes:
-    """Its compressed content. Raises OSError."""
+    """Downloads a file of the archive, and returns its compressed content. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix="cqs-audit-") as folder:
         archive.fetch(key, Path(folder, "file"))
         return Path(folder, "file").read_bytes()

@@ -44,7 +44,7 @@ _PATHS_SHOWN = 3
 
 @dataclass(frozen=True, slots=True)
 class Compacted:
-    """What some files held: each event once, and the `path` and `text` of each line that can't be parsed."""
+    """Holds what was read from journal files: each event once, and the `path` and `text` of each `bad` line."""
 
     events: DataFrame
     bad: DataFrame

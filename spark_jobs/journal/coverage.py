@@ -56,20 +56,21 @@ UNNAMED_MS_MAX = 1_500_000
 
 @dataclass(frozen=True, slots=True)
 class Delays:
-    """`delay_ms`: how long after its event a line may arrive. `skew_ms`: how far clocks may differ. Both may change at
-    a restart."""
+    """Says how long after its event a line may arrive (`delay_ms`), and how far clocks may differ (`skew_ms`). Both may
+    change at a restart."""
 
     delay_ms: int
     skew_ms: int = 0
 
     def limit_ms(self, clock_ms: int) -> int:
-        """The latest time that a line can truly have when the audit's clock shows this one."""
+        """Returns the latest time that a line can truly have when the audit's clock shows this one."""
         return clock_ms + self.skew_ms + AHEAD_MS_MAX
 
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """What the files that were read say about the journal itself. It has one entry per incarnation, gap and fault."""
+    """Tracks how far the journal is complete, and where it has gaps, according to the files read so far. It has one
+    entry per incarnation, gap and fault."""
 
     files: list[FileSummary] = field(default_factory=list)
     latest_ms: int = 0
@@ -97,7 +98,8 @@ class Coverage:
 
     @property
     def began_ms(self) -> int:
-        """When the journal begins. If its first files were removed, that is when every server's remaining ones do."""
+        """Returns when the journal begins. If its first files were removed, that is when every server's remaining ones
+        do."""
         first_ms = min((file.first_ms for file in self.files if file.node), default=0)
         leading = (gap for gap in self.gaps if gap.kind in (GapKind.MISSING, GapKind.NO_PREDECESSOR))
         ends = [gap.until_ms or 0 for gap in leading if (gap.from_ms or 0) < first_ms]
@@ -105,10 +107,11 @@ class Coverage:
 
     @property
     def has_runs(self) -> bool:
-        """Whether the servers record their runs, so that one whose files are missing is known."""
+        """Returns whether the servers record their runs, so that one whose files are missing is known."""
         return any(file.runs for file in self.files)
 
     def list_doubts(self) -> list[Doubt]:
+        """Lists the times for which the journal may be incomplete or wrong."""
         return [*list_doubts([*self.gaps, *self.too_late], self.files), *self.inferred]
 
     def with_inferred(self, doubts: Sequence[Doubt], skew_ms: int = 0) -> Self:
@@ -121,6 +124,7 @@ class Coverage:
         return replace(self, inferred=joined, skew_ms=max(self.skew_ms, skew_ms))
 
     def to_evidence(self, delays: Delays) -> Evidence:
+        """Returns the evidence by which the messages of running servers are judged."""
         return Evidence(
             began_ms=self.began_ms,
             forgotten_ms=self.forgotten_ms,
@@ -133,7 +137,7 @@ class Coverage:
         )
 
     def restrict(self, integrity: Integrity, since_ms: int = 0) -> Integrity:
-        """Gives it the gaps and the sampling of the time since then."""
+        """Returns `integrity` with this coverage's gaps and sampling since `since_ms`."""
         since_ms = max(since_ms, self.began_ms)
         gaps = [gap for gap in (*self.gaps, *self.too_late) if (gap.until_ms or NEVER_MS) > since_ms]
         sampled = max((file.sampled for file in self.files if file.last_ms >= since_ms), default=1)
@@ -169,7 +173,8 @@ def advance(
 
 
 def _note_activity(now: C, new: Sequence[FileSummary], clock_ms: int) -> C:
-    """A file that comes after its time is settled may be that of a node which was inferred to be missing."""
+    """Notes the time of the latest activity, and the files that came too late. A file that comes after its time is
+    settled may be that of a node which was inferred to be missing."""
     active, too_late = [file for file in new if file.active_ms], {gap.incarnation: gap for gap in now.too_late}
     for file in (file for file in active if file.first_ms <= now.forgotten_ms):
         gap = too_late.get(file.incarnation) or Gap(
@@ -197,7 +202,7 @@ def _settle(now: C, delays: Delays) -> C:
 
 
 def rewind(then: C, delays: Delays, clock_ms: int) -> C:
-    """The same metadata, unless its times are in the future: a clock was ahead when it was written."""
+    """Sets the coverage back to the present if its times are in the future, because a clock was ahead."""
     if then.latest_ms <= delays.limit_ms(clock_ms):
         return then
     mark_ms = clock_ms - delays.delay_ms
@@ -209,7 +214,8 @@ def rewind(then: C, delays: Delays, clock_ms: int) -> C:
 
 
 def _clamp(file: FileSummary, clock_ms: int) -> FileSummary:
-    """A file from the future was written by now, but does not show until when its server's journal is complete."""
+    """Limits the file's times to the present. A file from the future was written by now, but does not show until when
+    its server's journal is complete."""
     first_ms, last_ms, begun_ms = (min(one, clock_ms) for one in (file.first_ms, file.last_ms, file.begun_ms))
     return replace(file, told_ms=0, first_ms=first_ms, last_ms=last_ms, begun_ms=begun_ms)
 
@@ -217,7 +223,8 @@ def _clamp(file: FileSummary, clock_ms: int) -> FileSummary:
 def _clamp_runs(
     known: Sequence[FileSummary], new: Sequence[FileSummary], clock_ms: int, limit_ms: int
 ) -> list[FileSummary]:
-    """The new files, in which a run that is dated in the future has the time at which that entry was first read."""
+    """Returns the new files, in which a run that is dated in the future has the time at which that entry was first
+    read."""
     entries = {(run.id, run.noted_ms): run for file in known for run in decode_runs(file.runs)}
 
     def clamp(run: Run) -> Run:
@@ -235,8 +242,9 @@ def _note_named_runs(now: Coverage, new: Sequence[FileSummary]) -> dict[str, int
 
 
 def _move_mark(now: C, delays: Delays, *, may_wait: bool) -> C:
-    """The mark waits one more delay for files that are overdue. After an outage of the storage, the first server to
-    deliver would otherwise make the lines of all others late."""
+    """Advances the watermark to one delay before the latest line. The mark waits one more delay for files that are
+    overdue. After an outage of the storage, the first server to deliver would otherwise make the lines of all others
+    late."""
     mark_ms = max(now.mark_ms, now.latest_ms - delays.delay_ms)
     overdue = [
         gap.from_ms
@@ -256,8 +264,8 @@ def _move_mark(now: C, delays: Delays, *, may_wait: bool) -> C:
 def _list_unread(
     now: Coverage, new: Sequence[FileSummary], found: Sequence[Gap], noticed: tuple[int, int], delay_ms: int
 ) -> list[Gap]:
-    """The gaps of files that gave no line. An unreadable one stays a gap when it is
-    removed, until a file of its name is read. An open file is none if its server's finished files reach as far."""
+    """Lists the gaps of files that gave no line. An unreadable one stays a gap when it is removed, until a file of its
+    name is read. An open file is none if its server's finished files reach as far."""
     read, last_ms = {_name(file.path) for file in new}, _find_last_times(now.files)
     gaps = {gap.path: gap for gap in now.unread if gap.kind is GapKind.UNREADABLE and _name(gap.path) not in read}
     for gap in found:
@@ -279,7 +287,8 @@ def _find_last_times(files: Sequence[FileSummary]) -> dict[tuple[str, str], int]
 
 
 def list_gaps(now: Coverage, delay_ms: int) -> list[Gap]:
-    """All gaps. What a running server has not delivered is one once it has been silent for the whole delay."""
+    """Lists the journal's gaps, each with its end if that is known. What a running server has not delivered is one once
+    it has been silent for the whole delay."""
     certain = set(check_integrity(now.files, is_running=True).gaps)
     due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
     recorded = find_run_ids(now.files)

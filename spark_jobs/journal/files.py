@@ -16,7 +16,7 @@ from spark_jobs.journal.integrity import Gap, GapKind
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a process holds its lock; False if the file does not exist."""
+    """Returns whether the file exists and a process holds its lock."""
     with suppress(FileNotFoundError), path.open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -32,22 +32,23 @@ _TAIL_BYTES = 1 << 20
 
 
 def find_lagging_files(folders: Sequence[str], at_ms: int) -> list[str]:
-    """Names of files that local processes are writing to, and that contain no event of that time or later yet."""
+    """Returns the names of files that local processes are writing to, and that contain no event of that time or later
+    yet."""
     paths = _find(_local(folders), OPEN)
     return [basename(path) for path in paths if _is_written(path) and _last_logged_ms(path) < at_ms]
 
 
 def find_abandoned_files(folders: Sequence[str], before_ms: int) -> list[Gap]:
-    """The gaps of servers that were killed and not started again: their last files in these directories have no
+    """Returns the gaps of servers that were killed and not started again: their last files in these directories have no
     end, no process is writing to them or to others of the same incarnation, and what they contain is older than that
     time. A copy of a running server's file is no gap as long as it is renewed: an idle server, too, writes that it is
     alive. Nor is one that lies beside its finished form."""
     paths = [path for path in _find(folders, OPEN) if not exists(f"{path.removesuffix('.open')}.gz")]
     unended = [(path, *_writer_of(path), _last_logged_ms(path)) for path in paths]
-    alive = {(node, name) for path, node, name, told_ms in unended if told_ms >= before_ms or _is_written(path)}
+    alive = {(node, name) for path, node, name, last_ms in unended if last_ms >= before_ms or _is_written(path)}
     return [
-        Gap(GapKind.NO_END, node, incarnation, to_url(path), None, told_ms or None, None)
-        for path, node, incarnation, told_ms in unended
+        Gap(GapKind.NO_END, node, incarnation, to_url(path), None, last_ms or None, None)
+        for path, node, incarnation, last_ms in unended
         if (node, incarnation) not in alive and exists(path)
     ]
 
@@ -61,12 +62,12 @@ def _find(folders: Iterable[str], pattern: str) -> list[str]:
 
 
 def _is_written(path: str) -> bool:
-    """Only a local file shows it."""
+    """Returns whether a process is writing to the file, which only a local one can show."""
     return (local := local_path(path)) is not None and is_locked(local)
 
 
 def _writer_of(path: str) -> tuple[str, str]:
-    """The node and incarnation that its first line names; "" if it has none."""
+    """Returns the node and the incarnation that the file's first line names, or empty texts without one."""
     with suppress(FileNotFoundError, ValueError, LookupError, TypeError), open_file(path) as file:
         line = json.loads(file.readline())
         return str(line["node"]), str(line["incarnation"])
@@ -74,7 +75,8 @@ def _writer_of(path: str) -> tuple[str, str]:
 
 
 def _last_logged_ms(path: str) -> int:
-    """Time of the latest event that the server itself logged; 0 if there is none, or if the file is gone."""
+    """Returns the time of the latest event that the server itself logged; 0 if there is none, or if the file is
+    gone."""
     with suppress(FileNotFoundError), open_file(path) as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
         for text in reversed(file.read().split(b"\n")[:-1]):

@@ -23,7 +23,7 @@ from spark_jobs.journal.runs import Incarnation, Place, match_runs
 
 
 class GapKind(StrEnum):
-    """Why events are missing."""
+    """Names the reason why events are missing from a journal, or can't be trusted."""
 
     MISSING = "missing events"
     NO_END = "no closing line"
@@ -46,7 +46,8 @@ CHANGED = {GapKind.DAMAGED, GapKind.TORN}
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Missing events; `lines`: their number, None = unknown. A time of None = unbounded."""
+    """Describes events that are missing from one server's journal. `lines` is their number, or None if that is unknown.
+    A time of None leaves that end open."""
 
     kind: GapKind
     node: str
@@ -60,7 +61,8 @@ class Gap:
 
 
 def _earlier_first(from_ms: int | None, until_ms: int | None) -> tuple[int | None, int | None]:
-    """The times before and after a gap, the earlier one first: the node's clock may have been set back in it."""
+    """Returns the times before and after a gap, the earlier one first: the node's clock may have been set back in
+    it."""
     if from_ms is None or until_ms is None or from_ms <= until_ms:
         return from_ms, until_ms
     return until_ms, from_ms
@@ -68,7 +70,7 @@ def _earlier_first(from_ms: int | None, until_ms: int | None) -> tuple[int | Non
 
 @dataclass(frozen=True, slots=True)
 class FileSummary:
-    """What was read from one file."""
+    """Sums up one incarnation's lines in a journal file by their numbers, times and checksum, which reveal any gap."""
 
     path: str
     node: str = ""
@@ -115,7 +117,7 @@ class FileSummary:
     """Another one, if a bad line claims it."""
 
     def overlaps(self, other: FileSummary) -> bool:
-        """Whether both have numbers of one incarnation in common."""
+        """Returns whether both have numbers of one incarnation in common."""
         is_same = self.node != "" and (self.node, self.incarnation) == (other.node, other.incarnation)
         return is_same and self.first <= other.last and other.first <= self.last
 
@@ -125,12 +127,13 @@ class FileSummary:
 
     @property
     def missing(self) -> int:
-        """How many numbers between first and last are missing."""
+        """Returns how many numbers between first and last are missing."""
         return self.last - self.first + 1 - self.lines
 
     @property
     def is_sound(self) -> bool:
-        """Whether nothing is missing or changed between the first and last line, as far as the file itself shows."""
+        """Returns whether nothing is missing or changed between the first and last line, as far as the file itself
+        shows."""
         expected = (self.first + self.last) * (self.last - self.first + 1) // 2
         is_counted = self.closed_lines is None or self.closed_lines == self.lines - 1
         is_checked = self.closed_checksum is None or self.closed_checksum == self.checksum
@@ -139,7 +142,7 @@ class FileSummary:
 
 @dataclass(frozen=True, slots=True)
 class Integrity:
-    """The result."""
+    """Says whether a journal is complete: which files count, which are copies, and where events are missing."""
 
     kept: list[str] = field(default_factory=list)
     duplicates: list[str] = field(default_factory=list)
@@ -160,12 +163,13 @@ class Integrity:
 
     @property
     def is_whole(self) -> bool:
+        """Returns whether every event is there, without gaps or sampling."""
         return not self.gaps and self.sampled == 1
 
     @property
     def missing_text(self) -> str:
-        """How many events are missing, in words. Those that a server counts as dropped when its recorder dies may be in
-        the recorder's last file, which has no end: then the number is no lower bound."""
+        """Returns how many events are missing, in words. Those that a server counts as dropped when its recorder dies
+        may be in the recorder's last file, which has no end: then the number is no lower bound."""
         known = sum(gap.lines or 0 for gap in self.gaps)
         if all(gap.lines is not None for gap in self.gaps):
             return str(known)
@@ -174,8 +178,8 @@ class Integrity:
 
 
 def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -> Integrity:
-    """Judges all files of the journal, in any order. `is_running`: more files may follow, so a last one is required
-    only of incarnations that are known to have ended."""
+    """Finds the gaps and the copies among the files of a journal, which may come in any order. `is_running`: more files
+    may follow, so a last one is required only of incarnations that are known to have ended."""
     by_incarnation = _by_incarnation(files)
     paths = Counter(path for group in by_incarnation.values() for path in {file.path for file in group})
     joined = {path for path, count in paths.items() if count > 1}
@@ -226,7 +230,7 @@ def select_unread(known: Sequence[FileSummary], new: Sequence[FileSummary]) -> l
 
 
 def find_run_ids(files: Sequence[FileSummary]) -> dict[Place, str]:
-    """The id of each incarnation's run, where its own files or the record tell it."""
+    """Returns the id of each incarnation's run, where its own files or the record tell it."""
     matched = {place: run.id for place, run in _match(files, _collect_runs(files)).items()}
     return matched | {(file.node, file.incarnation): file.run for file in files if file.run}
 
@@ -252,7 +256,7 @@ def _match(files: Iterable[FileSummary], runs: dict[str, Run]) -> dict[Place, Ru
 
 
 def _find_missing_journals(files: Sequence[FileSummary], runs: Iterable[Run], *, is_running: bool) -> list[Gap]:
-    """The gaps of runs of which there is no file, except those that were over before the journal begins."""
+    """Returns the gaps of runs of which there is no file, except those that were over before the journal begins."""
     began_ms = min((file.first_ms for file in files if file.node), default=0)
     forgotten_ms = max((file.forgotten_ms for file in files), default=0)
     remembered = _collect_runs(file for file in files if file.forgotten_ms)
@@ -265,7 +269,8 @@ def _find_missing_journals(files: Sequence[FileSummary], runs: Iterable[Run], *,
 
 
 def _by_incarnation(files: Iterable[FileSummary]) -> dict[tuple[str, str], list[FileSummary]]:
-    """Files from which nothing could be read have neither node nor incarnation."""
+    """Groups the files by node and incarnation. Files from which nothing could be read have neither node nor
+    incarnation."""
     groups: dict[tuple[str, str], list[FileSummary]] = defaultdict(list)
     for file in files:
         groups[file.node, file.incarnation].append(file)
@@ -273,7 +278,7 @@ def _by_incarnation(files: Iterable[FileSummary]) -> dict[tuple[str, str], list[
 
 
 def _followed(files: Iterable[FileSummary]) -> dict[tuple[str, str], int]:
-    """When the incarnation began that names this one as its predecessor: by then this one had ended."""
+    """Returns for each incarnation when its successor began, by which time it had ended."""
     found: dict[tuple[str, str], int] = {}
     for file in files:
         if file.predecessor:
@@ -283,8 +288,8 @@ def _followed(files: Iterable[FileSummary]) -> dict[tuple[str, str], int]:
 
 
 def condense(files: Sequence[FileSummary], before_ms: int = 0) -> list[FileSummary]:
-    """Fewer summaries with the same gaps while more files may follow: consecutive sound files of an incarnation are
-    merged into one, with the path of the first, and one summary holds all runs. Incarnations that ended before
+    """Returns fewer summaries with the same gaps while more files may follow: consecutive sound files of an incarnation
+    are merged into one, with the path of the first, and one summary holds all runs. Incarnations that ended before
     `before_ms` without a gap are forgotten."""
     before_ms = max([before_ms, *(file.forgotten_ms for file in files)])
     runs, found = _collect_runs(files), _merge(files)
@@ -300,7 +305,8 @@ def condense(files: Sequence[FileSummary], before_ms: int = 0) -> list[FileSumma
 
 
 def _forget(files: list[FileSummary], runs: dict[str, Run], gaps: list[Gap], before_ms: int) -> list[FileSummary]:
-    """The earliest incarnation stays, since the journal begins with it, and so does one whose start ends a gap."""
+    """Drops the summaries of incarnations that ended before `before_ms` without a gap. The earliest incarnation stays,
+    since the journal begins with it, and so does one whose start ends a gap."""
     began_ms = min((file.first_ms for file in files if file.node), default=0)
     doubted = {(gap.node, gap.incarnation) for gap in gaps}
     kept = doubted | {place for place, run in _match(files, runs).items() if not 0 < run.ended_ms < before_ms}
@@ -361,6 +367,7 @@ def _joined(before: FileSummary, file: FileSummary) -> FileSummary:
 
 
 def _without_copies(group: Iterable[FileSummary]) -> tuple[list[FileSummary], list[FileSummary], bool]:
+    """Returns the files to keep, those that another one contains, and whether the kept ones overlap."""
     kept: list[FileSummary] = []
     passed: list[FileSummary] = []
     is_overlapping = False
@@ -375,8 +382,8 @@ def _without_copies(group: Iterable[FileSummary]) -> tuple[list[FileSummary], li
 
 
 def _gaps(files: Sequence[FileSummary], followed_ms: int | None, run: Run | None, *, is_running: bool) -> list[Gap]:
-    """The gaps of one incarnation, whose files are in order of their numbers; `followed_ms`: when another one followed
-    it."""
+    """Returns the gaps of one incarnation, whose files are in order of their numbers; `followed_ms`: when another one
+    followed it."""
     found: list[Gap] = []
     last, told_ms = 0, 0
     if run is not None and run.ended_ms:

@@ -35,7 +35,7 @@ _NAME = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class TimeRange:
-    """Events outside this time can't matter. In ms; `until_ms` None: no end."""
+    """Describes the time whose events can matter to an audit. It has no end if `until_ms` is None."""
 
     from_ms: int = 0
     until_ms: int | None = None
@@ -43,18 +43,18 @@ class TimeRange:
 
     @staticmethod
     def of(since_ms: int, until_ms: int, retention_ms: int, skew_ms: int, *, has_store: bool) -> TimeRange:
-        """That of a window; `since_ms` 0: from the beginning of the journal."""
+        """Returns the range that can matter to a window. A `since_ms` of 0 means the beginning of the journal."""
         life_ms = retention_ms + HELD_MS + skew_ms
         return TimeRange(max(0, since_ms - life_ms), None if has_store else until_ms + life_ms, skew_ms)
 
     @property
     def files_from_ms(self) -> int:
-        """Files that were last modified before this have no event that can matter."""
+        """Returns the time before which a file must have been last modified to be skipped."""
         return self.from_ms - _CLOCKS_MS - self.skew_ms
 
     @property
     def files_until_ms(self) -> float:
-        """Files that were begun after this have none either."""
+        """Returns the time after which a file must have been begun to be skipped."""
         return float("inf") if self.until_ms is None else self.until_ms + _CLOCKS_MS + self.skew_ms
 
 
@@ -63,14 +63,16 @@ EVERYTHING = TimeRange()
 
 @dataclass(frozen=True, slots=True)
 class SkippedFiles:
-    """`paths` need not be read. `firsts` and `lasts` are those that are read next to them."""
+    """Lists in `paths` the journal files that an audit need not read. `firsts` and `lasts` are those that are read next
+    to them."""
 
     paths: frozenset[str] = frozenset()
     firsts: frozenset[str] = field(default=frozenset())
     lasts: frozenset[str] = field(default=frozenset())
 
     def is_confirmed(self, reach: TimeRange, files: Iterable[FileSummary]) -> bool:
-        """Whether the lines of the files that were read agree that those that were not lie outside the range."""
+        """Returns whether the lines of the files that were read agree that those that were not lie outside the
+        range."""
         until_ms = reach.until_ms or 0
         return not any(
             (file.path in self.firsts and file.begun_ms >= reach.from_ms)
@@ -80,8 +82,8 @@ class SkippedFiles:
 
 
 def prune_files(modified: Mapping[str, int], reach: TimeRange) -> SkippedFiles:
-    """What need not be read of these files, whose modification times are given in ms. The last file of an incarnation
-    is read unless the node started again before the range: only it shows whether more files followed it."""
+    """Chooses the files that need not be read, given their modification times in ms. The last file of an incarnation is
+    read unless the node started again before the range: only it shows whether more files followed it."""
     groups: dict[tuple[str, int, str], list[str]] = defaultdict(list)
     for path in sorted(modified):
         match = _NAME.fullmatch(path)
@@ -102,7 +104,7 @@ def prune_files(modified: Mapping[str, int], reach: TimeRange) -> SkippedFiles:
 
 
 def _needed(begun_ms: int, modified: Sequence[int], reach: TimeRange, *, is_followed: bool) -> tuple[int, int]:
-    """Of an incarnation's files: the first one to read, and the first one after it not to read."""
+    """Returns the start and the end of the slice of an incarnation's files that must be read."""
     count = len(modified)
     if min(begun_ms, *modified) > reach.files_until_ms:
         return count, count
@@ -115,7 +117,7 @@ def _needed(begun_ms: int, modified: Sequence[int], reach: TimeRange, *, is_foll
 
 
 def _ms_of(start: str) -> int | None:
-    """The time in a file's name; None if there is no such date."""
+    """Returns the time in a file's name; None if there is no such date."""
     try:
         return int(datetime.strptime(start[:-3], "%Y%m%dT%H%M%S").replace(tzinfo=UTC).timestamp()) * 1_000
     except ValueError:

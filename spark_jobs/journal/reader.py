@@ -27,8 +27,8 @@ _PATTERNS = ("*.jsonl.open", "*.jsonl.gz", "*.jsonl")
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """What some journal files hold. `events` has those about queues and messages, and `lines` all, each once. `bad` has
-    the path and text of lines that can't be parsed."""
+    """Holds the events of some journal files as DataFrames, and says whether any are missing. `events` has those about
+    queues and messages, and `lines` all, each once. `bad` has the path and text of lines that can't be parsed."""
 
     events: DataFrame
     bad: DataFrame

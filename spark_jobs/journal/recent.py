@@ -39,8 +39,8 @@ _POLL_S = 2
 
 
 def list_uploads(archive: Archive, reach: TimeRange, now_ms: int) -> list[Entry]:
-    """The files that may have events of that time. A server names the hour by the clock of its events, so no file has
-    events after its hour. Raises OSError, JobError."""
+    """Lists the files that may have events of that time. A server names the hour by the clock of its events, so no file
+    has events after its hour. Raises OSError, JobError."""
     if (first_ms := find_first_hour_ms(archive)) is None:
         return []
     if not reach.from_ms:
@@ -50,7 +50,8 @@ def list_uploads(archive: Archive, reach: TimeRange, now_ms: int) -> list[Entry]
 
 
 def find_oldest_ms(archive: Archive, at_ms: int) -> int:
-    """No message that was stored at that time or later was sent before the result; 0 if unknown. Raises OSError."""
+    """Returns a lower bound of the send times of all messages stored at `at_ms` or later, or 0 if none is known. Raises
+    OSError."""
     recorded: list[int] = []
     for entry in archive.list_hours(at_ms - RECENT_MS, at_ms):
         if at_ms - RECENT_MS <= entry.modified_ms <= at_ms:
@@ -92,7 +93,7 @@ def _read_end_ms(archive: Archive, key: str) -> int:
 
 
 def _read_lines(archive: Archive, key: str, word: bytes = b"") -> Iterator[dict[str, Any]]:
-    """Those that contain the word; none of a damaged file, which the audit reports."""
+    """Yields the file's lines that contain the word. A damaged file yields none, and the audit reports it."""
     try:
         content = gzip.decompress(read_file(archive, key))
     except (gzip.BadGzipFile, EOFError, zlib.error):

@@ -17,7 +17,8 @@ Place = tuple[str, str]
 
 
 class Incarnation(NamedTuple):
-    """What its files show of it. `is_empty`: the server itself logged nothing."""
+    """Describes the journal that one recorder wrote from its start to its end. It `is_empty` if the server itself
+    logged nothing."""
 
     node: str
     run: str
@@ -29,7 +30,7 @@ class Incarnation(NamedTuple):
 
 
 def match_runs(incarnations: Mapping[Place, Incarnation], runs: Mapping[str, Run]) -> dict[Place, Run]:
-    """The run of each incarnation, where it is known. A run has several if its recorder was started again."""
+    """Returns the run of each incarnation, where it is known. A run has several if its recorder was started again."""
     found = {place: runs[one.run] for place, one in incarnations.items() if one.run in runs}
     taken = {run.id for run in found.values()}
     for place, one in sorted(item for item in incarnations.items() if not item[1].run):
@@ -58,6 +59,7 @@ def _may_have_written(run: Run, one: Incarnation) -> bool:
 
 
 def _is_named(run: Run, one: Incarnation) -> bool:
-    """By default, the node `host:port-worker` writes the journal `host-worker`."""
+    """Returns whether the run and the incarnation name the same node. By default, the node `host:port-worker` writes
+    the journal `host-worker`."""
     host, _, rest = run.node.partition(":")
     return one.node in (run.node, host + rest.lstrip("0123456789"))

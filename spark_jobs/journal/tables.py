@@ -44,7 +44,7 @@ QUEUE = ["account", "queue", "uid"]
 
 
 class Step(NamedTuple):
-    """An event, with those fields of `cqs.events.Line` that the rules need."""
+    """A step is an event of a message or a queue, reduced to the fields of `cqs.events.Line` that the rules need."""
 
     address: str = ""
     event: str = ""
@@ -94,7 +94,7 @@ CHANGES = SENDS | RECEIVES | ENDS | {EventName.HIDDEN}
 
 
 def event_in(*names: EventName | str) -> str:
-    """Whether a row is one of these events, as SQL."""
+    """Returns the SQL condition that a row is one of these events."""
     return f"event IN ({', '.join(repr(str(name)) for name in names)})"
 
 
@@ -110,8 +110,9 @@ may be received again before that; so it counts from when it was requested, but 
 
 
 def select_steps(events: DataFrame) -> DataFrame:
-    """As STEPS: the events, and the arrivals of moved messages in the other queue, of which only later events tell
-    whether it is a pool. The steps of a queue itself have no address. That of a publish names it in `message_id`."""
+    """Converts the events to STEPS, and adds the arrival of each moved message in the other queue, of which only later
+    events tell whether it is a pool. The steps of a queue itself have no address. That of a publish names it in
+    `message_id`."""
     renamed = {
         "event": f"'{ARRIVED}'",
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
@@ -127,5 +128,5 @@ def select_steps(events: DataFrame) -> DataFrame:
 
 
 def sent_at_ms(address: str = "address") -> str:
-    """When a message was assigned its address (`cqs.ids`), by the clock of its node; as SQL."""
+    """Returns the SQL for the time in a message's address (`cqs.ids`), which is by the clock of its node."""
     return f"shiftright(bigint(conv(concat(substr({address}, 1, 8), substr({address}, 10, 4)), 16, 10)), 6)"

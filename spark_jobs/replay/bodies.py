@@ -13,7 +13,7 @@ from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE
 
 
 class Content(msgspec.Struct, frozen=True):
-    """What a body says about itself."""
+    """Holds the run, sender and index that a body names, and whether its checksum is right."""
 
     run: str
     sender: str
@@ -39,10 +39,10 @@ def parse_body(body: str) -> Content | None:
 
 
 def build_attributes(content: Content) -> dict[str, str]:
-    """The message attributes, texts by name, that carry the same information outside the body."""
+    """Returns the message attributes, texts by name, that carry the same information outside the body."""
     return {RUN_ATTRIBUTE: content.run, SENDER_ATTRIBUTE: content.sender, INDEX_ATTRIBUTE: str(content.index)}
 
 
 def compute_md5(body: str) -> str:
-    """Of any text that JSON can hold."""
+    """Returns the hexadecimal MD5 of any text that JSON can hold."""
     return hashlib.md5(body.encode(errors="surrogatepass"), usedforsecurity=False).hexdigest()

@@ -31,7 +31,7 @@ Fields = dict[str, Any]
 
 
 class Item(NamedTuple):
-    """One message of a call: its members in the request, and the fields of each of its observations."""
+    """Holds one message of a call: its members in the request, and the fields of each of its observations."""
 
     members: Fields
     observed: Sequence[Fields]

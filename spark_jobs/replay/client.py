@@ -17,7 +17,8 @@ class Client:
     """Makes one call at a time. Its methods raise CallFailed."""
 
     def __init__(self, endpoints: Sequence[str], access: Access, timeout_s: float = TIMEOUT_S) -> None:
-        """Raises EndpointFailed for an endpoint or a variable that can't be used."""
+        """Prepares the client, without connecting. Raises EndpointFailed for an endpoint or a variable that can't be
+        used."""
         self.access = access
         self._by_protocol = {
             is_query: Connections(endpoints, replace(access, is_query=is_query), timeout_s)
@@ -28,13 +29,13 @@ class Client:
         """The caller's own thread may run an event loop already, as a notebook's does."""
 
     def call(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
-        """Returns the response, in which the members `texts` are texts."""
+        """Calls the action and returns its response, in which the members that `texts` names must be strings."""
         calling = self._by_protocol[self.access.is_query].call(action, request, *texts)
         return self._thread.submit(self._runner.run, calling).result()
 
     def negotiate(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
-        """Like `call`, for an action that may be repeated: tries the Query protocol if JSON is not understood, and
-        keeps it in `access` if the server speaks it."""
+        """Calls an action that may be repeated. If the server does not understand JSON, it tries the Query protocol,
+        and keeps that in `access` if the server speaks it."""
         try:
             return self.call(action, request, *texts)
         except CallFailed as error:
@@ -51,7 +52,7 @@ class Client:
             raise
 
     def create_queue(self, name: str, visibility_s: int) -> str:
-        """Returns its URL."""
+        """Creates the queue, and returns its URL."""
         return str(self.negotiate("CreateQueue", build_create_request(name, visibility_s), "QueueUrl")["QueueUrl"])
 
     def close(self) -> None:

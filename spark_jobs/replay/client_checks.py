@@ -22,7 +22,8 @@ from spark_jobs.workload import Workload
 
 
 def check_total_queue(observations: DataFrame) -> dict[str, int]:
-    """The counts of one run, and `corrupted`: receives whose body did not match its own checksum."""
+    """Counts a run's messages in Jepsen's categories, and as `corrupted` the receives whose body did not match its own
+    checksum."""
     sends = F.col("event") == "send"
     receives = (F.col("event") == "receive") & (F.col("outcome") == "ok")
     by_message = (
@@ -50,30 +51,30 @@ def check_total_queue(observations: DataFrame) -> dict[str, int]:
 
 
 def describe_faults(workload: Workload | None, seen: DataFrame) -> list[str]:
-    """Descriptions of the injected faults, with their numbers; empty for a recorded journal (None)."""
+    """Returns descriptions of the injected faults, with their numbers; empty for a recorded journal (None)."""
     if workload is None:
         return []
     made = {row["outcome"]: row["count"] for row in seen.groupBy("outcome").count().collect()}
-    told = {
+    faults = {
         "quit": ("receivers quit before they delete", workload.quit_probability),
         "dropped": ("calls lose their request or their answer", workload.drop_probability),
     }
     return [
         f"{text}, with probability {probability:g}: {made.get(outcome, 0)} did"
-        for outcome, (text, probability) in told.items()
+        for outcome, (text, probability) in faults.items()
         if probability
     ]
 
 
 def count_faults_by_span(seen: DataFrame, span_ms: int) -> dict[int, int]:
-    """Number of injected faults, by the start of the span in ms."""
+    """Returns the number of injected faults, by the start of the span in ms."""
     made = seen.where("outcome IN ('quit', 'dropped')")
     counted = made.groupBy((F.floor(F.col("at_ms") / span_ms) * span_ms).alias("from_ms")).count()
     return {row["from_ms"]: row["count"] for row in counted.collect()}
 
 
 def measure_load(seen: DataFrame) -> tuple[int, float, int, float]:
-    """How many messages were sent, and in how many seconds; the same of deliveries."""
+    """Returns the number of sends and the seconds that they span, and then the same two figures for deliveries."""
     done = seen.where("outcome = 'ok'").groupBy("event")
     rows = done.agg(F.count("*"), (F.max("ended_us") - F.min("ended_us")) / 1_000_000).collect()
     spans = {event: (count, seconds) for event, count, seconds in rows}

@@ -93,14 +93,16 @@ class Connections:
     """Gives calls to the endpoints in turn, and opens a connection for each call that finds none idle."""
 
     def __init__(self, endpoints: Sequence[str], access: Access, timeout_s: float = TIMEOUT_S) -> None:
-        """Raises EndpointFailed for an endpoint or a variable that can't be used."""
+        """Prepares a pool for each endpoint, without connecting. Raises EndpointFailed for an endpoint or a variable
+        that can't be used."""
         self._nodes = deque(_Node(Codec(endpoint, access)) for endpoint in endpoints)
         self._timeout_s = timeout_s
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
 
     async def call(self, action: str, request: Mapping[str, Any], *texts: str, is_read: bool = True) -> dict[str, Any]:
-        """Returns the response, in which the members `texts` are texts. Raises CallFailed, whose cause is the OSError
-        if there was no response. Without `is_read`, it disconnects after the request and raises Dropped."""
+        """Calls the action once and returns its response, in which the members that `texts` names must be strings.
+        Raises CallFailed, whose cause is the OSError if there was no response. Without `is_read`, it disconnects after
+        the request and raises Dropped."""
         loop, response = asyncio.get_running_loop(), Response()
         node, connection = await self._connect(loop)
         try:

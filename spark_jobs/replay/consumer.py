@@ -113,13 +113,14 @@ class Consumer:
             self._scheduler.start(self._poll())
 
     async def _poll(self) -> None:
-        """Each full response adds a poller, so that a backlog is the server's, and not that of too few consumers."""
+        """Receives in a loop, until the queue is empty and this poller is no longer needed. Each full response adds a
+        poller, so that a backlog is the server's, and not that of too few consumers."""
         while True:
             began_s = self._scheduler.now_s()
             if self._scheduler.pending >= HELD_MAX:
                 self._caller.note(Note.PAUSE)
                 await asyncio.sleep(0.1)
-            elif held := await self._receive_patiently(WAIT_S, Due(began_s)):
+            elif held := await self._receive_with_retries(WAIT_S, Due(began_s)):
                 self._steps.schedule(held)
                 self.is_polling |= self._is_last_drain
                 if len(held) >= self.queue.receive_max:
@@ -134,7 +135,7 @@ class Consumer:
         """Runs one of a workload's receivers."""
         due = await self._pause(0)
         while True:
-            held = await self._receive_patiently(receivers.wait_s, due)
+            held = await self._receive_with_retries(receivers.wait_s, due)
             self._scheduler.pending += len(held)
             if held and receivers.has_workers and self._scheduler.pending < HELD_MAX:
                 self._scheduler.start(self._process(held, receivers))
@@ -158,7 +159,7 @@ class Consumer:
             await asyncio.sleep(span_ms / 1_000)
         return due
 
-    async def _receive_patiently(self, wait_s: int, due: Due | None) -> list[Held]:
+    async def _receive_with_retries(self, wait_s: int, due: Due | None) -> list[Held]:
         retries = Retries(self._caller, RECEIVE, self.queue)
         while True:
             try:
@@ -201,13 +202,13 @@ class Consumer:
         script = decode_script(body) if content.is_intact else {}
         attributes = given if isinstance(given := message.get("Attributes"), dict) else {}
         has_moved = "DeadLetterQueueSourceArn" in attributes or queue.number not in script
-        is_dead, told = has_moved and not queue.sources.isdisjoint(script), str(attributes.get(_COUNT, ""))
+        is_dead, reported = has_moved and not queue.sources.isdisjoint(script), str(attributes.get(_COUNT, ""))
         attempts = [] if is_dead or queue.is_single_delivery else script.get(queue.number, [])
         if len(self._deliveries) > _REMEMBERED_MAX:
             self._deliveries.clear()
         key = message_id or f"{content.sender} {content.index}"
         seen_here = self._deliveries[key] = self._deliveries.get(key, 0) + 1
-        attempt = max(seen_here, int(told[:9]) if told.isdecimal() else 0)
+        attempt = max(seen_here, int(reported[:9]) if reported.isdecimal() else 0)
         steps = list(map(self._steps.adapt, attempts[attempt - 1])) if attempt <= len(attempts) else AT_ONCE
         if not steps:
             self._caller.expect(self._lease_s)

@@ -86,7 +86,7 @@ def replay_recorded(calls: DataFrame, played: Replay, output: str, tell: Tell) -
 
 
 def read_observations(spark: SparkSession, output: str, run: str) -> DataFrame:
-    """Reads those of one run. Earlier runs in `output` may be of a version with fewer columns."""
+    """Reads the observations of one run. Earlier runs in `output` may be of a version with fewer columns."""
     return spark.read.schema(OBSERVATION).parquet(escape_glob(output)).where(f"run = '{run}'")
 
 

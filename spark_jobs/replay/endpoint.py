@@ -23,8 +23,8 @@ _KEYS_REFUSED = re.compile("Token|Signature|AccessDenied|AccessKey|Unrecognized|
 
 
 def check_endpoint(endpoint: str) -> None:
-    """Creates and deletes a queue. Raises EndpointFailed, which says whether the server is down, refuses the keys or
-    is no SQS server."""
+    """Checks that the server works, by creating and deleting a queue. Raises EndpointFailed, which says whether the
+    server is down, refuses the keys or is no SQS server."""
     name = f"audit-check-{secrets.token_hex(8)}"
     with closing(Client([endpoint], read_access(), ANSWER_S_MAX)) as client:
         doing = "create a queue"
@@ -47,7 +47,7 @@ def remove_queues(endpoints: Sequence[str], run: str) -> list[str]:
 
 
 def remove_topics(endpoints: Sequence[str], run: str) -> list[str]:
-    """The same for topics."""
+    """Deletes the run's topics, and returns what is left, as `remove_queues` does."""
     arns, token = [], None
     with closing(Client(endpoints, read_access(), ANSWER_S_MAX)) as client:
         try:
@@ -63,7 +63,7 @@ def remove_topics(endpoints: Sequence[str], run: str) -> list[str]:
 
 
 def _list_queues(client: Client, prefix: str) -> dict[str, str]:
-    """URLs by name. A server may ignore the prefix."""
+    """Returns the URLs of the queues with this prefix, by name. A server may ignore the prefix."""
     urls: dict[str, str] = {}
     token = None
     for _ in range(PAGES_MAX):
@@ -80,7 +80,8 @@ def _list_queues(client: Client, prefix: str) -> dict[str, str]:
 
 
 def _delete_all(client: Client, urls: dict[str, str]) -> list[str]:
-    """A server that has stopped answering is not waited for again."""
+    """Deletes these queues or topics, and returns those that are left, with the reasons. A server that has stopped
+    answering is not waited for again."""
     left, silence = [], ""
     for name, url in urls.items():
         if silence:
@@ -95,7 +96,7 @@ def _delete_all(client: Client, urls: dict[str, str]) -> list[str]:
 
 
 def _delete(client: Client, url: str) -> None:
-    """`url` may be the ARN of a topic."""
+    """Deletes the queue with this URL, or the topic with this ARN, if it exists."""
     action, member = ("DeleteTopic", "TopicArn") if str(url).startswith("arn:") else ("DeleteQueue", "QueueUrl")
     try:
         _retry(client.call, action, {member: url})

@@ -25,7 +25,8 @@ def add_limit_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def list_broken_limits(options: argparse.Namespace, run: Performance, pace: Pace) -> list[str]:
-    """A figure that the run could not measure breaks its limit."""
+    """Describes each limit of the options that the run has broken. A figure that the run could not measure breaks its
+    limit."""
     broken = [f"--must-keep-up: {pace}"] if options.must_keep_up and pace is not Pace.KEPT else []
     for name, (figure, _) in _LIMITS.items():
         limit, value = getattr(options, name), getattr(run, figure)

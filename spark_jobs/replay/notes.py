@@ -16,6 +16,8 @@ EVENT = "note"
 
 
 class Note(StrEnum):
+    """Names a way in which a task had to depart from the recording."""
+
     LATE_DUPLICATE = "late duplicate"
     LARGE_ATTRIBUTES = "large attributes"
     LONG_SCRIPT = "long script"
@@ -35,10 +37,10 @@ _TEXTS = {
 
 
 def count_notes(seen: DataFrame) -> dict[Note, int]:
-    """From a run's observations."""
+    """Counts the notes of each kind in a run's observations."""
     return {Note(kind): count for kind, count in seen.where(f"event = '{EVENT}'").groupBy("outcome").count().collect()}
 
 
 def describe_notes(counts: Mapping[Note, int]) -> list[str]:
-    """One sentence for each kind."""
+    """Returns a sentence for each kind of note, with its count."""
     return [f"{text} ({counted(counts[kind], 'time')})." for kind, text in _TEXTS.items() if kind in counts]

@@ -14,7 +14,7 @@ from spark_jobs.journal.tables import to_arrow
 
 
 class Observation(msgspec.Struct, gc=False):
-    """One call as its client saw it. A receive has one for each message, all with the same times.
+    """Records one call as its client saw it. A receive has one for each message, all with the same times.
 
     `event`: send, receive, delete, or create (the queue was gone). `outcome`: ok, empty (a receive without messages),
     failed (it had no effect), unknown (no response), dropped (none, on purpose), quit (a delete that was not tried).

@@ -21,7 +21,7 @@ CONSUMER_ACTIONS = (RECEIVE, "PopMessages", *STEP_ACTIONS)
 
 
 class Copy(msgspec.Struct, frozen=True):
-    """A message in the recorded queue `account/name`."""
+    """Describes a message in one recorded queue (`account/name`), with the `events` that followed its send."""
 
     queue: str
     delay_ms: int
@@ -29,7 +29,8 @@ class Copy(msgspec.Struct, frozen=True):
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """A message of a call. A repeated send has the same `index`, and in `first_ms` the offset of the first one."""
+    """Describes one message of a planned send or publish, with a copy for each queue that it reached. A repeated send
+    has the same `index`, and in `first_ms` the offset of the first one."""
 
     index: int
     bytes: int
@@ -42,7 +43,8 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 class Call(msgspec.Struct, frozen=True, tag=True):
-    """A send, or with a `topic` a publish. Calls with the same `key` keep their order."""
+    """Describes a send that is due `offset_ms` after the start, or a publish if it has a `topic`. Calls with the same
+    `key` keep their order."""
 
     offset_ms: int
     entries: list[Entry]
@@ -52,7 +54,7 @@ class Call(msgspec.Struct, frozen=True, tag=True):
 
 
 class ConsumerCall(msgspec.Struct, frozen=True, tag=True):
-    """One of the recorded `cqs.events.ConsumerCalls`."""
+    """Describes a recorded receive, delete or visibility change (`cqs.events.ConsumerCalls`) that is to be replayed."""
 
     offset_ms: int
     queue: str
@@ -63,7 +65,7 @@ class ConsumerCall(msgspec.Struct, frozen=True, tag=True):
 
 
 class Receivers(NamedTuple):
-    """The receivers that a workload has for each queue. They pause after an empty receive."""
+    """Describes the receivers that a workload has for each queue. They pause after an empty receive."""
 
     number: int
     wait_s: int
@@ -75,7 +77,7 @@ class Receivers(NamedTuple):
 
 @dataclass(slots=True)
 class QueuePlan:
-    """A recorded queue, and the one that stands for it."""
+    """Describes a queue of a recording or a workload, and the queue that the replay creates in its place."""
 
     definition: Definition
     messages: int = 0
@@ -113,13 +115,14 @@ class QueuePlan:
 
     @property
     def has_one_receiver(self) -> bool:
-        """A pop frees its FIFO group at once, so concurrent ones would seem to be out of order."""
+        """Returns whether receives must be made one at a time. A pop frees its FIFO group at once, so concurrent ones
+        would seem to be out of order."""
         return self.is_fifo and self.is_single_delivery
 
 
 @dataclass(slots=True)
 class TopicPlan:
-    """The queues of a recorded topic: all, those that got only some messages, and those that got SNS's envelope.
+    """Lists the queues of a recorded topic: all, those that got only some messages, and those that got SNS's envelope.
     Without an `arn`, the target has no topics."""
 
     queues: list[str] = field(default_factory=list)
@@ -131,8 +134,8 @@ class TopicPlan:
 
 @dataclass(slots=True)
 class Plan:
-    """The queues and topics by their recorded names. `notes` says what this replay can't repeat, and `causes` why the
-    number of an action's calls may differ."""
+    """Holds the queues and topics of a replay by their recorded names, and how the load is paced. `notes` says what
+    this replay can't repeat, and `causes` why the number of an action's calls may differ."""
 
     queues: dict[str, QueuePlan]
     topics: dict[str, TopicPlan] = field(default_factory=dict)
@@ -155,7 +158,8 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """What all tasks know. With `has_prompt_consumers`, messages have no scripts."""
+    """Holds what the driver gives to every task: the plan, the target and the speed. With `has_prompt_consumers`,
+    messages have no scripts."""
 
     run: str
     plan: Plan
@@ -172,12 +176,13 @@ def scale_offset_s(offset_ms: int, speed: float) -> float:
 
 
 def scale_s(span_ms: int, speed: float) -> int:
-    """A delay at that speed."""
+    """Converts a recorded delay to whole seconds at that speed."""
     return round(span_ms / 1_000 / speed) if speed else 0
 
 
 def scale_lease_s(lease_ms: int, speed: float) -> int:
-    """A visibility timeout at that speed. Without pauses it stays, since none is waited for."""
+    """Converts a recorded visibility timeout to whole seconds at that speed. Speed 0 keeps its length, since no timeout
+    is waited for."""
     return min(43_200, max(1, -int(-lease_ms // (1_000 * (speed or 1)))))
 
 

@@ -53,8 +53,9 @@ class Producer:
         self._scheduler.start(self._make_in_turn(call, due))
 
     async def _make_in_turn(self, call: Call, due: Due) -> None:
-        """The recorded clients of a FIFO group did not wait for each other. So the server is blamed only for the rest
-        of the call that was under way, as a stall would have held up any client, and the generator for the others:
+        """Makes the call, and then those that queue up under its key. The recorded clients of a FIFO group did not wait
+        for each other. So the server is blamed only for the rest of the call that was under way, as a stall would have
+        held up any client, and the generator for the others:
 
             a ├────────────────┤
             b     due ·········├───┤
@@ -132,7 +133,7 @@ class Producer:
         return Item({"Message": body, **members}, observed or [unmatched | {"sender": entry.sender}])
 
     def _build_message(self, entry: Entry, more: Fields, bytes_max: int, *, is_fifo: bool) -> tuple[str, Fields]:
-        """The body, and the members that sends and publishes share."""
+        """Returns the body, and the members that sends and publishes share."""
         run = self._replay.run
         texts = build_attributes(Content(run, entry.sender, entry.index, True))
         attributes = {name: _to_attribute(text) for name, text in texts.items()} | more
@@ -162,7 +163,7 @@ class Producer:
 
 
 def _list_copies(entry: Entry) -> Iterable[Copy]:
-    """One for each queue: several subscriptions may have had the same dead-letter queue."""
+    """Returns one copy for each queue, since several subscriptions may have had the same dead-letter queue."""
     return {copy.queue: copy for copy in entry.copies}.values()
 
 
@@ -183,7 +184,8 @@ def _measure(attributes: Fields) -> int:
 
 
 def _split(items: Sequence[Item], bytes_max: int) -> Iterator[list[Item]]:
-    """A batch that was nearly full may not hold the replay's own attributes too."""
+    """Splits the items into batches that fit the limits. A batch that was nearly full may not hold the replay's own
+    attributes too."""
     if len(items) == 1:
         yield list(items)
         return

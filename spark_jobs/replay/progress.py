@@ -32,8 +32,8 @@ Address = tuple[str, int]
 
 
 class Status(NamedTuple):
-    """The state of a run: for how long no task has been busy, whether that was ever so, why a task has given up, and
-    whether each send has had exactly one delete."""
+    """Holds the state of a run: for how long no task has been busy, whether that was ever so, why a task has given up,
+    and whether each send has had exactly one delete."""
 
     quiet_s: float = 0.0
     has_been_quiet: bool = False
@@ -83,7 +83,8 @@ def _ask(address: Address, *question: object) -> Any:
 
 
 class Coordinator:
-    """Answers the tasks at `address` until it is closed, and tells their totals every EVERY_S while they change."""
+    """Starts and ends the tasks of a replay together. It answers the tasks at `address` until it is closed, and tells
+    their totals every EVERY_S while they change."""
 
     def __init__(
         self, tasks: int, tell: Callable[[str], None], host: str = "127.0.0.1", bound_to: str = "127.0.0.1"
@@ -105,16 +106,16 @@ class Coordinator:
         self._socket.close()
 
     def _listen(self, tell: Callable[[str], None]) -> None:
-        told, told_s = "", time.monotonic()
+        logged, logged_s = "", time.monotonic()
         while not self._is_closed:
             with suppress(OSError, ValueError, TypeError, IndexError):
                 datagram, address = self._socket.recvfrom(_BYTES_MAX)
                 self._socket.sendto(json.dumps(self._answer(json.loads(datagram))).encode(), address)
-                if time.monotonic() - told_s >= EVERY_S:
+                if time.monotonic() - logged_s >= EVERY_S:
                     totals = sorted(sum(self._counts.values(), Counter[str]()).items())
-                    if (text := "  ".join(f"{name} {count}" for name, count in totals if name != BALANCE)) != told:
+                    if (text := "  ".join(f"{name} {count}" for name, count in totals if name != BALANCE)) != logged:
                         tell(text)
-                    told, told_s = text, time.monotonic()
+                    logged, logged_s = text, time.monotonic()
 
     def _answer(self, question: object) -> object:
         now_s = time.monotonic()

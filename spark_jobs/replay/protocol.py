@@ -30,7 +30,8 @@ _THROTTLED = re.compile("Throttl|OverLimit|RequestLimitExceeded")
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """How to call a server. The driver finds it out, and its tasks use no variables of their own."""
+    """Holds the keys, the region and the protocol with which a server is called. The driver finds it out, and its tasks
+    use no variables of their own."""
 
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
     is_query: bool = False
@@ -48,18 +49,18 @@ def read_access() -> Access:
 
 
 class NotSqs(CallFailed):
-    """An HTTP response that no SQS server gives."""
+    """Raised for an HTTP response that no SQS server gives."""
 
 
 class Dropped(CallFailed):
-    """A call that has no response, on purpose."""
+    """Raised when a request or its response is dropped on purpose, as an injected fault."""
 
 
 class Codec:
     """Writes the requests for one endpoint, and reads its responses. No error's text contains a key."""
 
     def __init__(self, endpoint: str, access: Access) -> None:
-        """Raises EndpointFailed for an endpoint or a variable that can't be used."""
+        """Reads the endpoint's settings. Raises EndpointFailed for an endpoint or a variable that can't be used."""
         try:
             self.settings = Settings(endpoint, {"environ": access.environ, "auto_create": False})
         except ConfigError as error:
@@ -68,6 +69,7 @@ class Codec:
         self._access = access
 
     def encode(self, action: str, request: Mapping[str, Any]) -> bytes:
+        """Builds the HTTP request for the action, in the JSON or the Query protocol."""
         if not self._is_query(action):
             return build_request(self.settings, action, encode_members(request))
         service = "sns" if action in SNS_ACTIONS else "sqs"
@@ -96,8 +98,8 @@ class Codec:
         return self._access.is_query or action in SNS_ACTIONS
 
     def _quote(self, text: str) -> str:
-        """A server's words as one short line, without the keys: Amazon's repeat the session token. A key as short as
-        "x" is replaced only as a word."""
+        """Returns a server's words as one short line, without the keys: Amazon's repeat the session token. A key as
+        short as "x" is replaced only as a word."""
         for name in _SECRETS:
             if value := self._access.environ.get(name):
                 text = re.sub(re.escape(value) if len(value) >= 8 else rf"\b{re.escape(value)}\b", f"${name}", text)

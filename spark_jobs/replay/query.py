@@ -21,6 +21,7 @@ _OF_SNS = {
 
 
 def encode_form(action: str, request: Mapping[str, Any]) -> bytes:
+    """Encodes a request as the form body of the Query protocol."""
     version = "2010-03-31" if action in SNS_ACTIONS else "2012-11-05"
     return urlencode([("Action", action), ("Version", version), *_flatten(action, request)], errors="replace").encode()
 
@@ -43,7 +44,8 @@ def _flatten(action: str, request: Mapping[str, Any], prefix: str = "") -> Itera
 
 
 def read_xml(body: bytes, action: str) -> dict[str, Any] | None:
-    """None for XML that is no response to the action. Raises ElementTree.ParseError."""
+    """Parses a response into the members that JSON would have. Returns none for XML that is no response to the action.
+    Raises ElementTree.ParseError."""
     root = ElementTree.fromstring(body)
     if code := root.findtext(".//{*}Error/{*}Code"):
         return {"__type": code, "message": root.findtext(".//{*}Error/{*}Message")}

@@ -62,7 +62,8 @@ Rows = dict[str, list[dict[str, Any]]]
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """A part of a journal. `patterns` are of queues' names, with * and ?; none = all."""
+    """Selects a part of a journal by time and by queue. `patterns` match queue names with * and ?, and without any, all
+    queues are selected."""
 
     since_ms: int = 0
     until_ms: int = 1 << 62
@@ -75,8 +76,8 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """`calls`: `offset_ms`, `key`, `place` (the order within a millisecond) and `call`, a `Call` or `ConsumerCall`
-    as JSON."""
+    """Holds a part of a journal, ready to be replayed. `calls` has the columns `offset_ms`, `key`, `place` (the order
+    within a millisecond) and `call`, which is a `Call` or `ConsumerCall` as JSON."""
 
     plan: Plan
     calls: DataFrame
@@ -85,7 +86,8 @@ class Recording:
 
 
 def read_source(spark: SparkSession, folders: Sequence[str], part: Selection, stage: str) -> Journal:
-    """The files that may have the part, of directories or a `journal_url`; servers may be running. Raises JobError."""
+    """Reads the journal files that may hold the selected part, from directories or a `journal_url`. Servers may be
+    running. Raises JobError."""
     until_ms = None if part.until_ms == Selection().until_ms else part.until_ms + 3 * _BEAT_MS  # past a long poll
     reach = TimeRange(max(0, part.since_ms - DEFINITION_REPEAT_MS - _BEAT_MS), until_ms)
     return read_journal(spark, folders, stage, reach)
@@ -152,7 +154,8 @@ def _select_sends(events: DataFrame, alive: DataFrame) -> DataFrame:
 
 
 def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
-    """No send of a FIFO group is earlier than its predecessor, whatever the clocks of the nodes that logged them."""
+    """Selects each sent message with its later events. No send of a FIFO group is earlier than its predecessor,
+    whatever the clocks of the nodes that logged them."""
     later = event_in(EventName.HIDDEN, EventName.DELETED, EventName.MOVED)
     attempt = f"coalesce(nullif(receive_number, 0), {1 << 62}) AS attempt"
     order = f"{TIME_MS} AS logged_ms, {attempt}, NOT {IS_RECEIVE} AS is_later, number"
@@ -190,7 +193,8 @@ def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) 
 
 
 def _select_entries(messages: DataFrame, publishes: DataFrame, part: Selection) -> DataFrame:
-    """A journal of 0.5.0 has the size and the group only of a publish's copies."""
+    """Selects an entry for each message that was sent directly or published. A journal of 0.5.0 has the size and the
+    group only of a publish's copies."""
     direct = messages.where("publish_id IS NULL").selectExpr(
         *("address AS id", "'' AS topic", "due_ms", "bytes", "attribute_bytes", "tenant", "batch", "sequence"),
         *("number", f"array({_COPY}) AS copies", "if(is_fifo, concat(queue, ' ', tenant), '') AS key"),
@@ -330,7 +334,7 @@ def _measure(rows: Rows, counts: Counter[str]) -> Performance:
 
 
 def _plan_queues(rows: Rows) -> dict[str, QueuePlan]:
-    """Plans those that got sends or were polled, and the dead-letter queues."""
+    """Plans the queues that got sends or were polled, and the dead-letter queues."""
     defined = {row["queue"]: msgspec.json.decode(row["definition"], type=Definition) for row in rows["definitions"]}
     queues = {}
     for row in rows["queues"]:
@@ -373,7 +377,8 @@ def _plan_topics(rows: Rows) -> dict[str, TopicPlan]:
 
 
 def count_gaps(gaps: Sequence[Gap], since_ms: int, until_ms: int) -> int:
-    """Those that touch this time, without the open end of a server's last file: it may still be running."""
+    """Counts the gaps that touch this time, except the open end of a server's last file, since it may still be
+    running."""
     return sum(
         (gap.from_ms or 0) <= until_ms and (gap.until_ms or until_ms) >= since_ms
         for gap in gaps

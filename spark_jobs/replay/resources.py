@@ -24,7 +24,8 @@ ENVELOPE_BYTES = 4_096
 
 
 def create_resources(client: Client, plan: Plan, run: str, speed: float) -> None:
-    """Completes the plan, and notes what the target refuses. Raises CallFailed."""
+    """Creates the plan's queues and topics, enters their names into it, and notes what the target refuses. Raises
+    CallFailed."""
     refused: dict[str, set[str]] = defaultdict(set)
     for number, queue in enumerate(plan.queues.values()):
         queue.number, queue.name = number, queue.name or f"{run}-{number}{'.fifo' * queue.is_fifo}"
@@ -45,7 +46,7 @@ def create_resources(client: Client, plan: Plan, run: str, speed: float) -> None
 
 
 def _configure(client: Client, plan: Plan, queue: QueuePlan, speed: float) -> list[str]:
-    """Returns what was refused."""
+    """Applies the recorded settings to the queue, and returns those that the target refused."""
     recorded, url = queue.definition, queue.url
     attributes = {name: recorded.attributes[name] for name in _KEPT if name in recorded.attributes}
     attributes |= _scale_limits(plan, queue, speed)
@@ -105,12 +106,12 @@ def _scale_limits(plan: Plan, queue: QueuePlan, speed: float) -> dict[str, str]:
 
 
 def _scale_rate(rate: int, speed: float) -> int:
-    """0 = no limit."""
+    """Scales a rate limit to that speed. A result of 0 means no limit."""
     return min(1_000_000, math.ceil(rate * speed))
 
 
 def may_change_visibility(client: Client, url: str) -> bool:
-    """False if the server denies it to the client's key."""
+    """Returns whether the server allows ChangeMessageVisibility to the client's key."""
     try:
         client.call("ChangeMessageVisibility", {"QueueUrl": url, "ReceiptHandle": "none", "VisibilityTimeout": 0})
     except CallFailed as error:
@@ -119,7 +120,7 @@ def may_change_visibility(client: Client, url: str) -> bool:
 
 
 def has_pool(client: Client, url: str) -> bool:
-    """Whether the server treats the queue as a pool."""
+    """Returns whether the server treats the queue as a pool."""
     return try_call(client, "ListTenants", QueueUrl=url, LimitsOnly=True)
 
 
@@ -139,7 +140,7 @@ def _create_topics(client: Client, plan: Plan, run: str) -> None:
 
 
 def create_topic(client: Client, name: str) -> str:
-    """Its ARN; "" if the server has no topics, or the key may not create one."""
+    """Creates the topic and returns its ARN, or "" if the server has no topics or the key may not create one."""
     attributes = {"FifoTopic": "true"} if name.endswith(".fifo") else {}
     try:
         return str(client.call("CreateTopic", {"Name": name, "Attributes": attributes}, "TopicArn")["TopicArn"])
@@ -158,7 +159,7 @@ def subscribe(client: Client, topics: Sequence[str], url: str, attributes: Mappi
 
 
 def read_arn(client: Client, url: str) -> str:
-    """ "" if the server does not tell."""
+    """Returns the queue's ARN, or "" if the server does not tell it."""
     try:
         found = client.call("GetQueueAttributes", {"QueueUrl": url, "AttributeNames": ["QueueArn"]})
     except CallFailed:
@@ -167,7 +168,8 @@ def read_arn(client: Client, url: str) -> str:
 
 
 def try_call(client: Client, action: str, **request: object) -> bool:
-    """Whether the server has done it. Some answer an action that they lack with no error of SQS."""
+    """Calls the action, and returns whether it succeeded. Some servers answer an action that they lack with no error of
+    SQS."""
     try:
         client.call(action, request)
     except CallFailed:

@@ -24,7 +24,7 @@ SATURATED = 0.85
 
 
 class Due(NamedTuple):
-    """When a call should have begun, and how long it has since waited for the server's answers to others."""
+    """Says when a call should have begun, and how long it has since waited for the server's answers to others."""
 
     time_s: float
     blocked_s: float = 0.0
@@ -38,7 +38,8 @@ def measure_busy_s() -> float:
 
 
 class Scheduler:
-    """Holds the jobs of a task. Times are by the clock of the loop in which it is created."""
+    """Runs the coroutines of a task, bounds its unanswered requests, and measures how late each call begins. Times are
+    by the clock of the loop in which it is created."""
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()

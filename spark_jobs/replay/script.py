@@ -23,7 +23,7 @@ HIDDEN_MS_MAX = 43_000_000
 
 
 class Event(msgspec.Struct, frozen=True):
-    """Something that happened to a recorded message; `until_ms` is the end of its lease."""
+    """Describes something that happened to a recorded message; `until_ms` is the end of its lease."""
 
     time_ms: int
     event: str
@@ -31,7 +31,7 @@ class Event(msgspec.Struct, frozen=True):
 
 
 class Step(NamedTuple):
-    """A call, so long after the delivery."""
+    """Describes what a consumer does `after_ms` after a delivery: it hides, deletes or dead-letters the message."""
 
     after_ms: int
     kind: str
@@ -44,8 +44,9 @@ _decode = msgspec.json.Decoder(dict[int, Attempts]).decode
 
 
 def build_attempts(events: Sequence[Event], lease_ms: int, receives_max: int, speed: float) -> Attempts:
-    """`events` are in order. `lease_ms`: the recorded visibility timeout that the replay's receives stand for.
-    `receives_max`: of the redrive policy; 0 = there is none. An attempt that the recording cut short is left out."""
+    """Turns a message's recorded events into the steps to take after each of its deliveries. `events` are in order.
+    `lease_ms`: the recorded visibility timeout that the replay's receives stand for. `receives_max`: of the redrive
+    policy; 0 = there is none. An attempt that the recording cut short is left out."""
     attempts: Attempts = []
     began_ms, until_ms, scale = 0, 0, 1 / speed if speed else 0.0
     for one in events:
@@ -76,7 +77,7 @@ def build_attempts(events: Sequence[Event], lease_ms: int, receives_max: int, sp
 
 
 def encode_script(by_queue: Mapping[int, Attempts]) -> str:
-    """The beginning of a body's padding."""
+    """Encodes the attempts as the JSON with which a body's padding begins."""
     return msgspec.json.encode(by_queue).decode()
 
 

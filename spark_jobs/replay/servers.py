@@ -37,12 +37,12 @@ _CLOSING_S = 5
 
 
 class NoServer(JobError):
-    """A server did not start, or can't be reached."""
+    """Raised when a server did not start, or can't be reached."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The servers under load. `data_dir` "" = there is no SQLite store that this run can read."""
+    """Names the servers under load and their journals. `data_dir` is "" unless this run can read their SQLite store."""
 
     endpoints: tuple[str, ...]
     journals: tuple[str, ...]
@@ -51,14 +51,14 @@ class Target:
 
 @contextmanager
 def run_server(output: Path) -> Iterator[Target]:
-    """One server on SQLite until the end of the block. Raises NoServer."""
+    """Runs one server on SQLite until the end of the block. Raises NoServer."""
     with _fresh_data(output) as data_dir, _serving(data_dir, output / "server.log", []) as endpoint:
         yield Target((endpoint,), (str(data_dir / "journal"),), str(data_dir))
 
 
 @contextmanager
 def run_nodes(output: Path, keyspace: Keyspace, redis: str, count: int) -> Iterator[Target]:
-    """`count` nodes of one cluster until the end of the block; creates the keyspace. Raises NoServer, NoStore."""
+    """Runs `count` nodes of one cluster until the end of the block; creates the keyspace. Raises NoServer, NoStore."""
     hosts, port = keyspace.hosts_and_port
     access = ["--cassandra-user", keyspace.user] if keyspace.user else []
     access += ["--cassandra-password-file", keyspace.password_file] if keyspace.password_file else []
@@ -103,7 +103,7 @@ def _stop(server: subprocess.Popen[bytes]) -> None:
 
 
 def _endpoint(server: subprocess.Popen[bytes], log_path: Path) -> str:
-    """The endpoint, once it responds. Raises NoServer."""
+    """Returns the endpoint, once it responds. Raises NoServer."""
     until_s = time.monotonic() + START_S_MAX
     while time.monotonic() < until_s and server.poll() is None:
         for line in log_path.read_text().splitlines():
@@ -126,7 +126,7 @@ def _run(*arguments: str) -> None:
 
 
 def _environment() -> Mapping[str, str]:
-    """The environment without CQS_ settings, which belong to another server."""
+    """Returns the environment without CQS_ settings, which belong to another server."""
     return {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
 
 
@@ -145,7 +145,7 @@ def check_data(output: Path) -> None:
 
 
 def _take_inventory(output: Path) -> dict[Path, str]:
-    """A line for each file, except SQLite's index and empty log, which the audit's own read leaves."""
+    """Returns a line for each file, except SQLite's index and empty log, which the audit's own read leaves."""
     paths = [*(output / DATA).rglob("*"), *_list_logs(output)]
     found = {path: path.lstat() for path in paths if not path.is_dir() and not path.name.endswith(("-shm", _INVENTORY))}
     return {
@@ -156,7 +156,7 @@ def _take_inventory(output: Path) -> dict[Path, str]:
 
 
 def _is_of_older_version(output: Path) -> bool:
-    """Whether a replay that took no inventory has left them: the logs name its queues, and no file is newer."""
+    """Returns whether a replay that took no inventory has left them: the logs name its queues, and no file is newer."""
     runs = [path.name.removeprefix("run=").encode() for path in output.glob("observations/*/run=*")]
     logs, report = _list_logs(output), output / "report.json"
     if not report.is_file() or b"--endpoint" in report.read_bytes():
@@ -173,7 +173,7 @@ def _list_logs(output: Path) -> list[Path]:
 
 @contextmanager
 def _fresh_data(output: Path) -> Iterator[Path]:
-    """The empty data directory, in place of an earlier run's data and logs. Raises NoOutput."""
+    """Yields the empty data directory, in place of an earlier run's data and logs. Raises NoOutput."""
     check_data(output)
     for path in _list_logs(output):
         path.unlink()

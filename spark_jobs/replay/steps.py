@@ -26,7 +26,7 @@ _TOKENS_MAX = 10_000
 
 
 class Held(NamedTuple):
-    """A delivery, the fields that name it in observations, and the steps that are left."""
+    """Holds a delivery, the fields that name it in observations, and the steps that are left."""
 
     receipt: str
     named: Fields
@@ -45,7 +45,7 @@ class _Bucket:
 
 
 class Steps:
-    """Takes the steps with the messages that a task holds of one queue."""
+    """Schedules and batches the deletes and visibility changes for the messages that a task holds of one queue."""
 
     def __init__(self, queue: QueuePlan, caller: Caller) -> None:
         self._queue, self._caller, self._scheduler = queue, caller, caller.scheduler

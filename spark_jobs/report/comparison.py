@@ -20,11 +20,11 @@ _TOTALS = ("acknowledged", "duplicates", "deleted", "out_of_order", "displacemen
 
 
 class NoFigures(JobError):
-    """There is no earlier run to compare with."""
+    """Raised when there is no earlier run to compare with."""
 
 
 def read_figures(path: str) -> dict[str, Any]:
-    """The figures of an earlier run, from its output directory or from the JSON file itself. Raises NoFigures."""
+    """Reads the figures of an earlier run, from its output directory or from the JSON file itself. Raises NoFigures."""
     file = files.join(path, FIGURES) if files.is_dir(path) else path
     try:
         figures: dict[str, Any] = json.loads(files.read(file))
@@ -44,7 +44,7 @@ def _is_figure(value: object) -> bool:
 
 
 def _views_of(figures: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Earlier versions wrote only the journal's figures."""
+    """Returns the figures of each view, by its name. Earlier versions wrote only the journal's figures."""
     return figures.get("views") or {JOURNAL: figures}
 
 
@@ -55,7 +55,7 @@ def _list_missing(view: Mapping[str, Any]) -> list[str]:
 
 
 def render_comparison(views: Mapping[str, Audit], before: Mapping[str, Any]) -> str:
-    """A section of the report, which compares each view with the same view of then. Unproven losses are not
+    """Renders the section that compares each view with the same view of an earlier run. Unproven losses are not
     compared."""
     earlier = _views_of(before)
     head = {"figure": "figure", "then": str(before.get("title", "then")), "now": "now", "change": "change"}

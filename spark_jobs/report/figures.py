@@ -11,13 +11,13 @@ from spark_jobs.views import JOURNAL, Differences, Load, Views
 
 
 def name_views(found: Audit | Views) -> dict[str, Audit]:
-    """An audit by itself is the journal's view."""
+    """Returns the result's views by name. An audit by itself is the journal's view."""
     return found.by_name if isinstance(found, Views) else {JOURNAL: found}
 
 
 def to_figures(found: Audit | Views, load: Load | None) -> dict[str, Any]:
-    """The top level is the view that `view` names, but for `verdict`, which covers all views. Findings are
-    worst first."""
+    """Converts the result to the content of `report.json`. The top level is the view that `view` names, but for
+    `verdict`, which covers all views. Findings are worst first."""
     views = name_views(found)
     name, differences = (found.leading, found.differences) if isinstance(found, Views) else (JOURNAL, Differences())
     figures = replace(views[name], verdict=found.verdict).as_dict()

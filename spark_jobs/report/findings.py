@@ -19,7 +19,7 @@ EXAMPLES_SHOWN = 5
 
 
 class Severity(Enum):
-    """Worst first."""
+    """Says what a kind of finding means for the verdict. The worst comes first."""
 
     VIOLATION = "violation"
     DOUBT = "in doubt"
@@ -69,6 +69,7 @@ _Rows = Sequence[Mapping[str, Any]]
 
 
 def count_kind(view: Audit, kind: Kind) -> int:
+    """Returns how many findings of this kind the view has."""
     return view.totals.duplicates if kind is Kind.DUPLICATE else view.totals.of(kind)
 
 
@@ -87,16 +88,17 @@ def judge_kind(view: Audit, kind: Kind) -> Severity:
 
 
 def render_findings(views: Mapping[str, Audit], differences: Differences) -> str:
-    """A kind stands where the view that judges it worst puts it."""
+    """Renders a card for each kind of finding, the worst first. A kind stands where the view that judges it worst puts
+    it."""
     found: dict[Kind, list[tuple[Severity, str]]] = {
         kind: [_of_view(name, view, kind) for name, view in views.items() if count_kind(view, kind)]
         for kind in MEANINGS
     }
     if differences.reasons:
         where = " The messages are in differences/ beside this page." if differences.examples else ""
-        told = f"<p>{_badge(Severity.VIOLATION)}{where}</p>"
+        summary = f"<p>{_badge(Severity.VIOLATION)}{where}</p>"
         examples = _examples(Kind.VIEWS_DIFFER, differences.examples[: EXAMPLES_SHOWN * len(differences.reasons)])
-        found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, told + bullets(differences.reasons) + examples)]
+        found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, summary + bullets(differences.reasons) + examples)]
     order = list(Severity)
     worst = {kind: min((severity for severity, _ in parts), key=order.index) for kind, parts in found.items() if parts}
     cards = [
@@ -117,8 +119,8 @@ def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
         notes.append(_APPARENT)
     if sum(row.get("amount") or 1 for row in rows) < count:
         notes.append(f"All are in {folder_of(name, 'findings')} beside this page.")
-    told = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. {escape(' '.join(notes))}</p>"
-    return severity, told + _examples(kind, rows)
+    summary = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. {escape(' '.join(notes))}</p>"
+    return severity, summary + _examples(kind, rows)
 
 
 def _badge(severity: Severity) -> str:

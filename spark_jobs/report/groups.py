@@ -38,7 +38,7 @@ _Rows = Sequence[Mapping[str, Any]]
 
 
 def render_groups(tables: Mapping[str, _Rows], view: str = JOURNAL) -> str:
-    """A section for each kind of group that any message has. `tables`: those of an audit."""
+    """Renders a section for each kind of group that any message has. `tables`: those of an audit."""
     return "".join(_group_section(kind, tables[f"{kind}s"], view) for kind in _NAMES)
 
 
@@ -62,7 +62,7 @@ def _group_section(kind: str, rows: _Rows, view: str) -> str:
 
 
 def _order_of(row: Mapping[str, Any]) -> dict[str, float | None]:
-    """A group whose order was not measured, such as a pool, shows none."""
+    """Returns the cells that show a group's order. A group whose order was not measured, such as a pool, shows none."""
     if row.get("placed") == 0:
         return {"percent": None, "displacement": None}
     return {"percent": 100 * row["out_of_order"]}
@@ -86,7 +86,7 @@ _FAIRNESS = (
 
 
 def render_pools(found: Audit) -> str:
-    """Only the journal knows pools."""
+    """Renders the fairness of pools and the waits of their tenants, which only the journal's view has."""
     pools = found.tables.get("pools")
     if not pools:
         return ""
@@ -129,7 +129,7 @@ _NOT_SENT = {"detail": "publish", "queue": "queue", "address": "message"}
 
 
 def render_topics(found: Audit) -> str:
-    """Only the journal knows topics."""
+    """Renders the tables of publishes, webhooks and dropped copies, which only the journal's view has."""
     if found.publishes is None:
         return ""
     parts = (

@@ -17,7 +17,7 @@ _LABEL_MAX = 26
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """A line or a set of bars. `css` names its colour."""
+    """Holds the values of a line or a set of bars. `css` names its colour."""
 
     name: str
     values: Sequence[float | None]
@@ -25,11 +25,11 @@ class Series:
 
 
 def bars(labels: Sequence[str], series: Series, unit: str = "") -> str:
-    """One horizontal bar per label; the longest spans the full width."""
+    """Draws one horizontal bar per label; the longest spans the full width."""
     row, left = 22, 190
     height = row * len(labels) + 4
     top = max([value or 0.0 for value in series.values] or [0.0]) or 1.0
-    parts = [_begun(series.name, height)]
+    parts = [_open_svg(series.name, height)]
     for place, (label, given) in enumerate(zip(labels, series.values, strict=True)):
         value = given or 0.0
         y, length = place * row + 4, max(1.0, (WIDTH - left - 90) * value / top)
@@ -44,12 +44,12 @@ def bars(labels: Sequence[str], series: Series, unit: str = "") -> str:
 
 
 def lines(moments: Sequence[float], labels: Sequence[str], every: Sequence[Series], unit: str = "") -> str:
-    """Values over time, one line per series, placed at `moments`, in any unit. A missing value (None) interrupts the
-    line."""
+    """Plots values over time, one line per series, placed at `moments`, in any unit. A missing value (None) interrupts
+    the line."""
     top = _round_top(max((value or 0.0 for series in every for value in series.values), default=0.0) or 1.0)
     name = ", ".join(series.name for series in every)
     parts = [
-        _begun(name, HEIGHT),
+        _open_svg(name, HEIGHT),
         _grid(top, unit),
     ]
     for series in every:
@@ -75,19 +75,19 @@ def lines(moments: Sequence[float], labels: Sequence[str], every: Sequence[Serie
 
 
 def number(value: float) -> str:
-    """Short; exact for whole numbers."""
+    """Formats a whole number exactly, and rounds any other."""
     if value == int(value):
         return f"{int(value):,}"
     return f"{value:.3g}" if abs(value) < 1_000 else f"{value:,.0f}"
 
 
-def _begun(name: str, height: int) -> str:
-    """The beginning of a plot, which scrolls where the page is too narrow for its text."""
+def _open_svg(name: str, height: int) -> str:
+    """Returns the beginning of a plot, which scrolls where the page is too narrow for its text."""
     return f'<div class="wide"><svg class="plot" viewBox="0 0 {WIDTH} {height}" role="img" aria-label="{escape(name)}">'
 
 
 def _short(label: str) -> str:
-    """Both ends: names of queues often begin, or end, alike."""
+    """Shortens a label in the middle, since names of queues often begin, or end, alike."""
     return label if len(label) <= _LABEL_MAX else f"{label[:10]}…{label[11 - _LABEL_MAX :]}"
 
 
@@ -103,7 +103,7 @@ def _point(moment: float, value: float, moments: Sequence[float], top: float) ->
 
 
 def _round_top(most: float) -> float:
-    """The lowest end of an axis whose ticks are multiples of a number of one digit."""
+    """Returns the lowest end of an axis whose ticks are multiples of a number of one digit."""
     unit = 10.0 ** math.floor(math.log10(most / _TICKS))
     return math.ceil(most / _TICKS / unit) * unit * _TICKS
 
@@ -187,17 +187,18 @@ def section(heading: str, content: str) -> str:
 
 
 def bullets(items: Sequence[str]) -> str:
-    """Nothing if there are none."""
+    """Renders a bulleted list, or "" without items."""
     return f"<ul>{''.join(f'<li>{escape(item)}</li>' for item in items)}</ul>" if items else ""
 
 
 def facts(entries: Mapping[str, str]) -> str:
-    """A list of names and their values."""
+    """Renders a list of names and their values."""
     return f"<dl>{''.join(f'<dt>{escape(name)}</dt><dd>{escape(text)}</dd>' for name, text in entries.items())}</dl>"
 
 
 def table(head: Mapping[str, str], rows: Sequence[Mapping[str, Any]]) -> str:
-    """`head`: key of a row → heading. A missing value is shown as a dash."""
+    """Renders a table with a column for each entry of `head`, which maps a row's key to its heading. A missing value is
+    shown as a dash."""
     texts = {key for key in head if any(isinstance(row.get(key), str) for row in rows)}
     headings = "".join(f"<th{_text(key in texts)}>{escape(name)}</th>" for key, name in head.items())
     lines = [

@@ -17,14 +17,14 @@ _JEPSEN = (
 
 
 def describe_cut(load: Load | None) -> str:
-    """That only a part of the workload was played; "" = all of it."""
+    """Says that only a part of the workload was played, or returns "" if all of it was."""
     if load is None or load.workload is None or not load.uncut:
         return ""
     return f"The workload was cut to {load.workload.total:,} of {load.uncut:,} messages by --messages; 0 plays all."
 
 
 def render_load(load: Load | None, faults: Sequence[str]) -> str:
-    """`faults`: descriptions of the injected ones."""
+    """Renders the workload, the rates that it achieved, and the descriptions of the injected `faults`."""
     body = ""
     if load is not None:
         asked = _describe_workload(load.workload) if load.workload else {"workload": "recorded sends, played again"}
@@ -39,6 +39,7 @@ def render_load(load: Load | None, faults: Sequence[str]) -> str:
 
 
 def render_jepsen(counts: Mapping[str, int]) -> str:
+    """Renders the counts of Jepsen's total-queue checker, or "" without any."""
     if not counts:
         return ""
     return view_section(

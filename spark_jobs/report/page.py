@@ -146,7 +146,7 @@ def _journal(found: Audit) -> str:
     whole = found.integrity
     head = {name: name for name in ("why", "node", "events", "from", "until", "file")}
     gaps = table(head, [_of_gap(gap) for gap in whole.gaps]) if whole.gaps else "<p>No gaps.</p>"
-    told = {
+    details = {
         "of nodes": ", ".join(found.nodes),
         "from": format_moment(found.from_ms),
         "until": format_moment(found.until_ms),
@@ -159,4 +159,4 @@ def _journal(found: Audit) -> str:
         "copies skipped": str(len(whole.duplicates)),
         "sampled": f"one message in {whole.sampled}" if whole.sampled > 1 else "every message",
     }
-    return section("The audited journal", facts(told) + gaps)
+    return section("The audited journal", facts(details) + gaps)

@@ -20,8 +20,8 @@ HEAD = (
 
 
 def measure_table(seen: DataFrame, queues: Sequence[Mapping[str, Any]], nodes: int) -> list[list[str]]:
-    """The rows under HEAD, with the paper's figures in brackets. `queues`: the audit's, named RUN-GOAL-NUMBER. As in
-    the paper, a latency is the duration of a call of any action. A row ends with its last delete."""
+    """Returns the rows under HEAD, with the paper's figures in brackets. `queues`: the audit's, named RUN-GOAL-NUMBER.
+    As in the paper, a latency is the duration of a call of any action. A row ends with its last delete."""
     calls = seen.where("position = 0").selectExpr("*", "int(element_at(split(queue, '-'), -2)) AS goal")
     is_sent = "event = 'send' AND outcome = 'ok'"
     spans = aggregate(

@@ -33,8 +33,9 @@ Figures = dict[str, tuple[float | None, ...]]
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """`performance` in report.json. `subject`: the server and the speed. `notes`: what the run could not repeat.
-    `names`: the recorded name of each of the run's queues and topics."""
+    """Says whether the server kept up, and holds the figures that show it. It is `performance` in report.json.
+    `subject` names the server and the speed, `notes` say what the run could not repeat, and `names` has the recorded
+    name of each of the run's queues and topics."""
 
     pace: Pace
     reason: str
@@ -57,7 +58,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 def render_pace(answer: Answer) -> str:
-    """The half of the header that stands beside the verdict."""
+    """Renders whether the server kept up, as the half of the header that stands beside the verdict."""
     own = "unproven" if answer.pace is Pace.KEPT and not answer.is_same_load else _COLOURS[answer.pace]
     colour = f"var(--{'violated' if answer.broken_limits else own})"
     heading = answer.headline.capitalize() + "; a limit was broken" * bool(answer.broken_limits)
@@ -69,7 +70,7 @@ def render_pace(answer: Answer) -> str:
 
 
 def render_performance(answer: Answer, before: Mapping[str, Any] | None) -> str:
-    """`before`: the figures of a run to compare with."""
+    """Renders the run's counts and latencies beside those of the recording, and of the earlier run `before`."""
     runs = {"recording": answer.recorded, "this run": answer.run, "compared run": _read_run(before)}
     columns = {name: one for name, one in runs.items() if one is not None}
     totals = _render_table("", {name: _list_totals(one) for name, one in columns.items()})

@@ -11,10 +11,10 @@ SOURCES = {JOURNAL: "in the journal", CLIENTS: "as the clients saw it"}
 
 
 def view_section(heading: str, view: str, content: str) -> str:
-    """A section all of whose figures are of one view."""
+    """Renders a section all of whose figures are of one view."""
     return section(heading, f'<p class="source">{escape(SOURCES[view].capitalize())}.</p>{content}')
 
 
 def folder_of(view: str, table: str) -> str:
-    """Where the whole table is, as Parquet, relative to the page."""
+    """Returns where the whole table is, as Parquet, relative to the page."""
     return f"{table}/" if view == JOURNAL else f"{view}/{table}/"

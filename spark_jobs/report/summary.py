@@ -41,7 +41,8 @@ _DEFINITIONS = {
 
 
 def render_summary(views: Mapping[str, Audit]) -> str:
-    """A figure that a view can't have is a dash; one that no view has is left out."""
+    """Renders the table of the main figures. A figure that a view can't have is a dash; one that no view has is left
+    out."""
     columns = [_figures(name, view) for name, view in views.items()]
     if len(columns) == 1:
         del columns[0]["verdict"]
@@ -54,8 +55,8 @@ def render_summary(views: Mapping[str, Audit]) -> str:
     ]
     head = "".join(f'<th scope="col">{name}</th>' for name in views)
     table = f'<table class="summary"><thead><tr><td></td>{head}</tr></thead><tbody>{"".join(rows)}</tbody></table>'
-    told = " ".join([*(_VIEWS[name] for name in views), *[_UNANSWERED] * (len(views) > 1)])
-    return section("Figures", f"<p>{escape(told)}</p>{table}")
+    introduction = " ".join([*(_VIEWS[name] for name in views), *[_UNANSWERED] * (len(views) > 1)])
+    return section("Figures", f"<p>{escape(introduction)}</p>{table}")
 
 
 def _figures(name: str, view: Audit) -> dict[str, str]:

@@ -13,7 +13,7 @@ _CUT = "<p>This list is cut. The audit's tables <code>findings</code> and <code>
 
 
 def render_timeline(statement: Statement) -> str:
-    """The section, or "" if the statement covers no time."""
+    """Renders the time line of verdicts and incidents, or "" if the statement covers no time."""
     columns = timeline.lay_out(statement, whole := timeline.select_all(statement))
     legend = " ".join(f"<span>{entry}</span>" for entry in (*timeline.LEGEND, "Choose a column for its messages."))
     parts = [f'<ol class="timeline">{"".join(map(_render_column, columns))}</ol><p class="symbols">{legend}</p>']

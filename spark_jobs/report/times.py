@@ -21,7 +21,7 @@ _LATENCY = (
 
 
 def render_spans(found: Audit, view: str, faults: Mapping[int, int]) -> str:
-    """`faults`: the number of injected ones, by the start of the span."""
+    """Renders the plots over time. `faults` counts the injected faults by the start of their span."""
     spans = fill_empty_spans(found.tables["spans"])
     if not spans:
         return ""
@@ -57,7 +57,7 @@ def render_spans(found: Audit, view: str, faults: Mapping[int, int]) -> str:
 
 
 def format_time(ms: int) -> str:
-    """In UTC; the number itself if there is no such date, which a damaged line may contain."""
+    """Formats a time in UTC, or as a number of ms if there is no such date, as in a damaged line."""
     try:
         return datetime.fromtimestamp(ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S")
     except (ValueError, OverflowError, OSError):
@@ -65,7 +65,7 @@ def format_time(ms: int) -> str:
 
 
 def format_moment(ms: int | None) -> str:
-    """To the millisecond, with its zone; None and 0 are unknown."""
+    """Formats a time to the millisecond, with its zone; None and 0 are unknown."""
     if not ms:
         return "unknown"
     text = format_time(ms).strip()
@@ -86,7 +86,7 @@ def fill_empty_spans(spans: Sequence[Mapping[str, Any]]) -> list[Mapping[str, An
 
 
 def render_waits(found: Audit, view: str) -> str:
-    """A histogram, with the empty classes between the first and the last."""
+    """Renders the histogram of latencies, with the empty buckets between the first and the last."""
     counts = {row["below_ms"].bit_length() - 1: row["messages"] for row in found.tables["waits"]}
     if not counts:
         return ""

@@ -47,17 +47,18 @@ _POM = Path(__file__).with_name("connector.xml")
 
 
 class NoConnector(JobError):
-    """The jars are not available."""
+    """Raised when the jars of Spark's Cassandra connector can't be fetched."""
 
 
 def connector_settings(folder: str = FOLDER) -> dict[str, str]:
-    """The setting that adds the jars to a session; fetches them to a directory below `directory` if missing. Raises
-    NoConnector."""
+    """Returns the setting that adds the connector's jars to a session, and fetches them below `folder` if missing.
+    Raises NoConnector."""
     return {"spark.jars": ",".join(str(jar) for jar in sorted(fetch_jars(Path(folder)).glob("*.jar")))}
 
 
 def fetch_jars(below: Path) -> Path:
-    """The directory with the jars. It appears complete or not at all: concurrent fetches do not interfere."""
+    """Fetches the connector's jars with Maven unless they are there, and returns their directory. It appears complete
+    or not at all: concurrent fetches do not interfere."""
     folder = below.absolute() / f"spark-cassandra-connector_{_SCALA}-{VERSION}"
     if folder.is_dir():
         return folder
@@ -97,7 +98,8 @@ _VARIANT = 2 << 62
 
 @dataclass(frozen=True, slots=True)
 class Keyspace:
-    """Where a cluster stores its messages. `place`: HOST[:PORT], several separated by commas, with one port for all."""
+    """Says where a cluster stores its messages, and how to log in. `place` is HOST[:PORT], or several separated by
+    commas, with one port for all."""
 
     place: str
     name: str = "cqs"
@@ -108,7 +110,7 @@ class Keyspace:
 
     @property
     def hosts_and_port(self) -> tuple[tuple[str, ...], int]:
-        """Raises NoStore; also for an IPv6 address, which Spark's connector does not read."""
+        """Parses `place`. Raises NoStore; also for an IPv6 address, which Spark's connector does not read."""
         try:
             hosts, port = parse_hosts(self.place)
         except ValueError as error:
@@ -120,7 +122,7 @@ class Keyspace:
 
     @property
     def options(self) -> dict[str, str]:
-        """The connector's options. Raises NoStore."""
+        """Returns the connector's options. Raises NoStore."""
         hosts, port = self.hosts_and_port
         asked = {
             "spark.cassandra.connection.host": ",".join(hosts),
@@ -145,7 +147,8 @@ class Keyspace:
         raise NoStore(f"Cassandra can't be reached at {self.place} ({', '.join(failed)}): --cassandra names its nodes.")
 
     def build_tls_context(self) -> ssl.SSLContext | None:
-        """It demands that a node's certificate names its address. Raises NoStore."""
+        """Builds the driver's TLS context, or returns None without `tls_ca`. It demands that a node's certificate names
+        its address. Raises NoStore."""
         try:
             context = ssl.create_default_context(cafile=self.tls_ca) if self.tls_ca else None
             if context and self.tls_cert:
@@ -155,7 +158,7 @@ class Keyspace:
         return context
 
     def read_password(self) -> str:
-        """Raises NoStore."""
+        """Reads the password from its file, or returns "" without one. Raises NoStore."""
         try:
             return read_text(Path(self.password_file)).strip() if self.password_file else ""
         except UnreadableText as error:
@@ -167,7 +170,7 @@ class Keyspace:
 
 
 def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
-    """All messages of the keyspace, except those of purged or deleted queues, which are only waiting to be swept.
+    """Reads all messages of the keyspace, except those of purged or deleted queues, which are only waiting to be swept.
     Raises NoStore."""
     messages = _table(spark, keyspace, "messages")
     try:
@@ -191,7 +194,7 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
 
 
 def address_text(at: Column, row: Column, incarnation: Column) -> Column:
-    """`cqs.ids.text_of` of a row's columns, computed in the JVM."""
+    """Returns `cqs.ids.text_of` of a row's columns, computed in the JVM."""
     low = (
         F.lit(_VARIANT - (1 << 64))
         .bitwiseOR(F.shiftleft(at.bitwiseAND(F.lit(3)), 60))
@@ -220,7 +223,8 @@ def _table(spark: SparkSession, keyspace: Keyspace, name: str) -> DataFrame:
 
 
 def _describe_error(keyspace: Keyspace, text: str) -> str:
-    """One sentence. (Spark 4 no longer has the connector's own exception for a missing keyspace.)"""
+    """Explains an error of the connector in one sentence. (Spark 4 no longer has the connector's own exception for a
+    missing keyspace.)"""
     if "DATA_SOURCE_NOT_FOUND" in text:
         return f"This session can't read Cassandra: give it {PACKAGE} by --packages."
     if "Guardrail allow_filtering" in text:

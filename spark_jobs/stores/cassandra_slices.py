@@ -45,7 +45,8 @@ Shards = dict[int, dict[str, int]]
 
 
 def read_in_slices(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
-    """The same rows as `read_cassandra`. Each task reads some partitions of every shard. Raises NoStore."""
+    """Reads the keyspace's messages with Python's driver, as the same rows that `read_cassandra` returns. Each task
+    reads some partitions of every shard. Raises NoStore."""
     if str(spark.conf.get("spark.cassandra.connection.ssl.enabled", "")).lower() == "true" and not keyspace.tls_ca:
         raise NoStore("--cassandra-reader driver does not use the connector's TLS options: give --cassandra-tls-ca.")
     password = keyspace.read_password()
@@ -60,7 +61,7 @@ def read_in_slices(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
 
 
 def list_shards(keyspace: Keyspace, password: str) -> Shards:
-    """Those of existing queues in their present generation. Raises NoStore."""
+    """Lists the shards of existing queues in their present generation. Raises NoStore."""
     place = f"Keyspace {keyspace.name} at {keyspace.place}"
     with _connect(keyspace, password) as session:
         if "messages" not in getattr(session.cluster.metadata.keyspaces.get(keyspace.name), "tables", ()):
@@ -79,7 +80,7 @@ def list_shards(keyspace: Keyspace, password: str) -> Shards:
 
 
 def read_messages(keyspace: Keyspace, password: str, shards: Shards, rows: list[int]) -> Iterator[dict[str, Any]]:
-    """The messages in these partitions of each shard, with the columns of ROW_SCHEMA. Raises NoStore."""
+    """Yields the messages in these partitions of each shard, with the columns of ROW_SCHEMA. Raises NoStore."""
     with _connect(keyspace, password) as session:
         query = session.prepare(_SLICE.format(keyspace.name))
         query.fetch_size = PAGE_BODIES
@@ -111,7 +112,8 @@ def _read_partition(session: Any, query: Any, key: tuple[int, int], bounds: list
 
 
 def _count_shards(definition: str) -> int:
-    """Retired ones too. A definition that can't be read counts with all that it could have."""
+    """Counts the shards in a queue's definition, including retired ones. A definition that can't be read counts with
+    all that it could have."""
     if not definition.startswith(WRAPPED):
         return 1
     try:
@@ -123,7 +125,7 @@ def _count_shards(definition: str) -> int:
 
 @contextmanager
 def _connect(keyspace: Keyspace, password: str) -> Iterator[Any]:
-    """A session at LOCAL_QUORUM. Raises NoStore, also for a statement of the caller's that fails."""
+    """Yields a session at LOCAL_QUORUM. Raises NoStore, also for a statement of the caller's that fails."""
     try:
         from cassandra import ConsistencyLevel, DriverException
         from cassandra.auth import PlainTextAuthProvider

@@ -38,15 +38,15 @@ _UNITS_MS = {"s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 class BadWindow(JobError):
-    """Nothing can be proven about that time, yet or at all."""
+    """Raised when nothing can be proven about the requested window, yet or at all."""
 
 
 class NotFetched(JobError):
-    """The journals of other machines could not be fetched."""
+    """Raised when the journals of other machines could not be fetched."""
 
 
 def add_window_arguments(parser: argparse.ArgumentParser) -> None:
-    """Adds when what is audited begins and ends."""
+    """Adds the options for auditing a time window of running servers."""
     for name, text in (("since", "the journal's beginning"), ("until", "as late as can be proven")):
         parser.add_argument(
             f"--{name}",
@@ -82,25 +82,25 @@ def parse_time(text: str) -> Callable[[int], int]:
         ago_ms = parse_span(text)
         return lambda now_ms: now_ms - ago_ms
     try:
-        told = datetime.fromisoformat(text)
+        parsed = datetime.fromisoformat(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 2026-11-29T06:00:00Z or 8h") from error
-    if told.tzinfo is None:
+    if parsed.tzinfo is None:
         raise argparse.ArgumentTypeError(f"{text!r} names no time zone: add Z or an offset such as +01:00")
-    at_ms = int(told.timestamp() * 1_000)
+    at_ms = int(parsed.timestamp() * 1_000)
     return lambda _: at_ms
 
 
 def parse_span(text: str) -> int:
-    """A span such as 4d. Raises argparse.ArgumentTypeError."""
-    if not (told := _AGO.fullmatch(text)):
+    """Parses a span such as 4d into milliseconds. Raises argparse.ArgumentTypeError."""
+    if not (parsed := _AGO.fullmatch(text)):
         raise argparse.ArgumentTypeError(f"{text!r} is not a span such as 4d or 36h")
-    return int(told[1]) * _UNITS_MS[told[2]]
+    return int(parsed[1]) * _UNITS_MS[parsed[2]]
 
 
 @dataclass(frozen=True, slots=True)
 class WindowOptions:
-    """The window options."""
+    """Holds the window that the command line asks for. `since` and `until` are functions of the current time."""
 
     since: Callable[[int], int] | None
     until: Callable[[int], int] | None
@@ -110,7 +110,7 @@ class WindowOptions:
 
     @staticmethod
     def of(options: argparse.Namespace) -> WindowOptions | None:
-        """None: no window was requested. Raises BadWindow."""
+        """Reads the window's options, or returns None if no window was requested. Raises BadWindow."""
         if options.since is None and options.until is None:
             if options.fetch:
                 raise BadWindow("--fetch requires --since or --until: stopped servers write nothing more.")
@@ -118,8 +118,8 @@ class WindowOptions:
         return WindowOptions(options.since, options.until, options.margin_ms, options.clock_skew_ms, options.retention)
 
     def window(self, began_ms: int, ended_ms: int | None) -> Window:
-        """`began_ms`: when reading the store began, or the current time; `ended_ms`: when it ended, None without a
-        store. Raises BadWindow."""
+        """Fixes the window's times. `began_ms` is when reading the store began, or the current time. `ended_ms` is when
+        it ended, or None without a store. Raises BadWindow."""
         latest_ms = began_ms - self.margin_ms - self.skew_ms
         since_ms = self.since(began_ms) if self.since else 0
         until_ms = self.until(began_ms) if self.until else latest_ms
@@ -183,5 +183,5 @@ def check_clock_not_ahead(latest_ms: int, skew_ms: int) -> None:
 
 
 def now_ms() -> int:
-    """By this machine's clock."""
+    """Returns the Unix time in ms, by this machine's clock."""
     return time.time_ns() // 1_000_000

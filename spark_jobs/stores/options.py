@@ -16,8 +16,8 @@ from spark_jobs.stores.sqlite import find_database, read_sqlite
 
 
 def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool = True) -> None:
-    """Adds them, and the one that says whether all journals were given. `has_data_dir` False: the command will reject
-    that option."""
+    """Adds the options that name a store, and `--all-nodes`. Without `has_data_dir`, the command will reject
+    `--data-dir`."""
     stores = parser.add_mutually_exclusive_group()
     about = (
         "reconcile with the SQLite store in this data directory" if has_data_dir else "only for python -m spark_jobs"
@@ -47,13 +47,13 @@ def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool =
 
 
 def store_settings(options: argparse.Namespace) -> dict[str, str]:
-    """Settings that the session needs for it from its start. Raises NoConnector."""
+    """Returns the settings that a Spark session needs from its start to read the chosen store. Raises NoConnector."""
     has_connector = options.cassandra and options.cassandra_reader == "connector"
     return connector_settings() if has_connector and not is_submitted() else {}
 
 
 def to_keyspace(options: argparse.Namespace) -> Keyspace:
-    """The keyspace that the options name."""
+    """Returns the keyspace that the options name."""
     return Keyspace(
         options.cassandra,
         options.keyspace,
@@ -65,8 +65,8 @@ def to_keyspace(options: argparse.Namespace) -> Keyspace:
 
 
 def check_store(options: argparse.Namespace, *, is_running: bool = False) -> None:
-    """What can be said before Spark has started, which takes a while: a database that is missing or in use, a Cassandra
-    that nothing reaches. Raises NoStore, StoreInUse."""
+    """Checks the store before Spark starts, which takes a while. It finds wrong options, a database that is missing or
+    in use, and a Cassandra that can't be reached. Raises NoStore, StoreInUse."""
     if options.cassandra_reader == "driver" and not options.cassandra:
         raise NoStore("--cassandra-reader goes with --cassandra.")
     if options.cassandra_tls_ca and options.cassandra_reader != "driver":
@@ -83,7 +83,8 @@ def check_store(options: argparse.Namespace, *, is_running: bool = False) -> Non
 
 
 def dropped_ms(options: argparse.Namespace, now_ms: int) -> int | None:
-    """The store may have dropped by itself what was sent before this; 0 = it drops nothing, None = unknown."""
+    """Returns the send time before which the store may have dropped messages by itself. It is 0 if the store drops
+    nothing, and None if no store is named."""
     if options.cassandra:
         return now_ms - ALWAYS_STORED_MS
     return 0 if options.data_dir or options.postgres else None
@@ -92,8 +93,8 @@ def dropped_ms(options: argparse.Namespace, now_ms: int) -> int | None:
 def read_store(
     spark: SparkSession, options: argparse.Namespace, data_dir: str, *, is_running: bool = False
 ) -> DataFrame | None:
-    """What is stored; None when no store was named. `is_running`: servers may be using it. Raises NoStore,
-    StoreInUse."""
+    """Reads the messages of the store that the options name, or returns None if they name none. `is_running`: servers
+    may be using it. Raises NoStore, StoreInUse."""
     if options.cassandra:
         read = read_in_slices if options.cassandra_reader == "driver" else read_cassandra
         return read(spark, to_keyspace(options))

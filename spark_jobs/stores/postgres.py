@@ -37,13 +37,14 @@ _SERVERS = "SELECT string_agg(name, ', ' ORDER BY name) FROM servers WHERE seen 
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """Where a pair stores its messages. `url` is a URL or a key=value string of libpq."""
+    """Says where a pair stores its messages. `url` is a URL or a key=value string of libpq."""
 
     url: str = field(repr=False)
     name: str = "cqs"
 
     def check(self, *, is_running: bool = False) -> None:
-        """`is_running`: servers may be using it. Raises NoStore, StoreInUse."""
+        """Checks that the schema can be read and, unless `is_running`, that no server is using it. Raises NoStore,
+        StoreInUse."""
         with self.open_snapshot() as connection:
             ((servers,),) = connection.execute(_SERVERS)
         if servers and not is_running:
@@ -54,7 +55,8 @@ class Schema:
 
     @contextmanager
     def open_snapshot(self) -> Iterator[psycopg.Connection[Any]]:
-        """Raises NoStore, also for a statement of the caller's that fails."""
+        """Yields a connection that reads one snapshot of the primary. Raises NoStore, also for a statement of the
+        caller's that fails."""
         try:
             import psycopg
         except ImportError as error:
@@ -70,7 +72,8 @@ class Schema:
             raise NoStore(f"PostgreSQL can't be read: {' '.join(str(error).split())}") from error
 
     def _parse_url(self) -> dict[str, Any]:
-        """Only the primary will do: a replica that lags would show a loss where there is none."""
+        """Returns the parameters of the connection. Only the primary will do: a replica that lags would show a loss
+        where there is none."""
         import psycopg
 
         try:
@@ -94,7 +97,8 @@ class Schema:
 
 
 def _locate_authorities() -> None:
-    """For sslrootcert=system. psycopg's binary package has an OpenSSL of its own, which knows of no system's files."""
+    """Tells OpenSSL where the system's CA certificates are, for sslrootcert=system. psycopg's binary package has an
+    OpenSSL of its own, which knows of no system's files."""
     paths = ssl.get_default_verify_paths()
     for variable, path in (("SSL_CERT_FILE", paths.cafile), ("SSL_CERT_DIR", paths.capath)):
         if path:
@@ -102,8 +106,8 @@ def _locate_authorities() -> None:
 
 
 def read_postgres(spark: SparkSession, schema: Schema, *, is_running: bool = False) -> DataFrame:
-    """All messages of the schema, except those of purged or deleted queues, which are only waiting to be swept. Raises
-    as `Schema.check`."""
+    """Reads all messages of the schema, except those of purged or deleted queues, which are only waiting to be swept.
+    Raises as `Schema.check`."""
     schema.check(is_running=is_running)
 
     def run(_: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -113,7 +117,7 @@ def read_postgres(spark: SparkSession, schema: Schema, *, is_running: bool = Fal
 
 
 def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
-    """Raises NoStore."""
+    """Yields the messages of existing queues, as batches of ROW_SCHEMA. Raises NoStore."""
     with schema.open_snapshot() as connection, connection.cursor("messages") as cursor:
         living = dict(_list_shards(connection))
         cursor.execute(f"SELECT id, tail, queue, {BODY_MD5} FROM messages")
@@ -128,7 +132,8 @@ def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
 
 
 def _list_shards(connection: psycopg.Connection[Any]) -> Iterator[tuple[int, dict[str, int]]]:
-    """Each storage id with the columns of its queue, by the rule of `spark_jobs.stores.shards`. Raises NoStore."""
+    """Yields each storage id with the columns of its queue, by the rule of `spark_jobs.stores.shards`. Raises
+    NoStore."""
     for name, text in connection.execute("SELECT key, value FROM records WHERE kind = 'queue'"):
         is_wrapped = text.startswith(WRAPPED)
         try:

@@ -22,7 +22,7 @@ version."""
 
 
 def to_batch(rows: list[dict[str, Any]]) -> pa.RecordBatch:
-    """Of ROW_SCHEMA, also if no row has a digest."""
+    """Converts the rows to an Arrow batch of ROW_SCHEMA, also if no row has a digest."""
     import pyarrow as pa
 
     schema = pa.schema({"address": pa.string(), "uid": pa.int64(), "generation": pa.int64(), "md5": pa.string()})

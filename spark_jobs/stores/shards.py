@@ -12,9 +12,9 @@ WRAPPED = '{"format"'
 
 
 def assign_to_queues(messages: DataFrame, queues: DataFrame) -> DataFrame:
-    """The messages of existing queues in their present generation, with the `uid` of the queue for that of the shard.
-    `queues`: `uid`, `generation`, `is_wrapped`. A wrapped definition counts with all shards that it could have, as in
-    `cqs.store.definitions`."""
+    """Returns the messages of existing queues in their present generation, with the `uid` of the queue for that of the
+    shard. `queues`: `uid`, `generation`, `is_wrapped`. A wrapped definition counts with all shards that it could have,
+    as in `cqs.store.definitions`."""
     shard = F.explode(F.sequence(F.lit(0), F.when(F.col("is_wrapped"), SHARDS_MAX - 1).otherwise(0)))
     shards = queues.select("uid", "generation", shard.alias("shard")).select(
         (F.col("uid") + F.col("shard").cast("long") * UID_STEP).bitwiseAND(F.lit(UID_MASK)).alias("shard_uid"),

@@ -33,8 +33,8 @@ _BATCH_ROWS = 1_000
 
 
 def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_running: bool = False) -> DataFrame:
-    """All messages of the database in the server's data directory, except those of purged or deleted queues, which are
-    only waiting to be swept. `is_running`: a server may be using it. Raises NoStore, StoreInUse."""
+    """Reads all messages of the database in the server's data directory, except those of purged or deleted queues,
+    which are only waiting to be swept. `is_running`: a server may be using it. Raises NoStore, StoreInUse."""
     path = find_database(data_dir, is_running=is_running)
     try:
         with closing(_opened(str(path))) as connection:
@@ -60,7 +60,8 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
 
 
 def find_database(data_dir: str, *, is_running: bool = False) -> Path:
-    """The database in the server's data directory; a copy of one may have no lock file. Raises NoStore, StoreInUse."""
+    """Finds the database in the server's data directory; a copy of one may have no lock file. Raises NoStore,
+    StoreInUse."""
     path = Path(data_dir) / FILE_NAME
     if not path.is_file():
         raise NoStore(f"There is no {FILE_NAME} in {data_dir}: name the server's data_dir.")

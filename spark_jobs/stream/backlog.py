@@ -37,7 +37,7 @@ INDEX = (
 
 
 def can_park(settled_ms: int) -> str:
-    """Whether a message counts only as acknowledged and waiting until something happens to it; as SQL."""
+    """Returns the SQL condition that a message only counts as acknowledged and waiting until its next event."""
     return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND last_ms <= {settled_ms}"
 
 
@@ -73,7 +73,7 @@ def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list
 
 
 def select_first(index: DataFrame) -> DataFrame:
-    """The first message of each group, with the columns that show it as waiting."""
+    """Selects the first message of each group, with the columns that show it as waiting."""
     waits = "true AS is_known", "0L AS deliveries", "'' AS fate", "false AS is_passed"
     return index.selectExpr(*LABELS, "shard", "is_fifo", "is_pool", "sequence", "address", *waits)
 
@@ -85,12 +85,12 @@ def select_unfinished(index: DataFrame) -> DataFrame:
 
 
 def read_files(spark: SparkSession, folder: str, names: Sequence[str]) -> DataFrame:
-    """Their STEPS."""
+    """Reads the parked steps in these files of the backlog."""
     return spark.read.schema(STEPS).parquet(*(escape_glob(f"{folder}/{name}") for name in names))
 
 
 def remove_files(folder: str, names: Sequence[str]) -> None:
-    """Also removes the directories that have no others. Idempotent."""
+    """Removes these files of the backlog, and the directories that have no others. Idempotent."""
     for name in names:
         files.remove(f"{folder}/{name}")
     for part in {f"{folder}/{dirname(name)}" for name in names}:

@@ -43,7 +43,8 @@ _LISTED = [name for name in (*COLUMNS, "message_id") if name != "amount"]
 
 @dataclass(slots=True)
 class Batch:
-    """The transition from one state to the next. `now` comes with the new coverage, and is completed here."""
+    """Computes the stream's next state (`here`, `now`) from the previous one (`before`, `then`) and the new events.
+    `now` comes with the new coverage, and is completed here."""
 
     before: StateDirectory
     here: StateDirectory
@@ -112,7 +113,8 @@ class Batch:
         return steps, parked.where(~F.col("file").isin(taken)), reopened
 
     def _infer_nodes(self, judged: Judged) -> list[Doubt]:
-        """Servers that record no runs show a missing one only by signs. It may have gone on for a delay."""
+        """Returns a doubt if a node's journal seems to be missing. Servers that record no runs show a missing one only
+        by signs. It may have gone on for a delay."""
         if self.now.has_runs:
             return []
         is_unsent = f"exists(findings, f -> f.{kind_in(Kind.UNEXPECTED, Kind.NEVER_STORED)})"

@@ -25,7 +25,7 @@ _SINCE_VERSION = {"queues": 2, "backlog": 3, "findings": 4, "windows": 4}
 
 @dataclass(frozen=True, slots=True)
 class StateMetadata(Coverage):
-    """What a state holds besides its rows."""
+    """Holds the part of the stream's state that is stored as JSON, such as its coverage, offset and ledger."""
 
     version: int = VERSION
     offset: Offset = field(default_factory=Offset)
@@ -49,7 +49,7 @@ class StateMetadata(Coverage):
 
 @dataclass(frozen=True, slots=True)
 class StateDirectory:
-    """The directory of the state after batch `number`; -1 is the empty state before the first."""
+    """Reads and writes the stream's state after batch `number`. Number -1 is the empty state before the first."""
 
     spark: SparkSession
     output: str
@@ -70,7 +70,7 @@ class StateDirectory:
         rows.write.mode("overwrite").parquet(f"{self.folder}/{name}")
 
     def write_metadata(self, metadata: StateMetadata) -> None:
-        """Completes the state. Atomic and durable."""
+        """Writes the metadata atomically and durably, which completes the state."""
         files.write(f"{self.folder}/{METADATA}", msgspec.json.encode(metadata))
 
     def read_json(self) -> dict[str, Any]:

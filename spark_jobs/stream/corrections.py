@@ -29,7 +29,7 @@ Span = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Reopened:
-    """Messages and their findings, as they were closed."""
+    """Holds the closed messages that a batch judges again, with the findings that they had."""
 
     messages: DataFrame
     findings: DataFrame
@@ -60,7 +60,8 @@ def reopen(
     late: Sequence[Span],
     stage: str,
 ) -> Reopened | None:
-    """Takes the messages out of the tables. `steps` are the batch's, new or not, and `late` the times of late files."""
+    """Takes the closed messages that need judging again out of the tables, and returns them, or None without any.
+    `steps` are the batch's, new or not, and `late` the times of late files."""
     is_new = "coalesce(is_new, false)"
     old = steps.where(f"address != '' AND address < '{text_of(first_at(max(then.settled_ms, 0) + 1))}'")
     wanted = aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")

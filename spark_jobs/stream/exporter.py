@@ -70,7 +70,7 @@ class _Server(ThreadingTCPServer):
         self._latest = {METRICS: _NOTHING_READ, FIGURES: b""}
 
     def read(self, name: str) -> bytes:
-        """The file, or its last content: at a URL, it is missing for a moment while it is replaced."""
+        """Returns the file, or its last content: at a URL, it is missing for a moment while it is replaced."""
         with suppress(FileNotFoundError):
             self._latest[name] = self.reader.submit(files.read, files.join(self._output, name)).result()
         return self._latest[name]

@@ -31,13 +31,13 @@ from spark_jobs.stream.state import COUNTS, IS_SHARE
 
 
 def format_gauges(series: Mapping[str, Sequence[tuple[Mapping[str, str], float]]]) -> str:
-    """Prometheus text format: one gauge per name, with its labels and values."""
+    """Formats a gauge for each name, with its labels and values, in Prometheus's text format."""
     lines: list[str] = []
     for name, values in series.items():
         lines.append(f"# TYPE {name} gauge")
         for labels, value in values:
-            told = ",".join(f'{key}="{_escaped(text)}"' for key, text in labels.items())
-            lines.append(f"{name}{{{told}}} {value!r}" if told else f"{name} {value!r}")
+            pairs = ",".join(f'{key}="{_escaped(text)}"' for key, text in labels.items())
+            lines.append(f"{name}{{{pairs}}} {value!r}" if pairs else f"{name} {value!r}")
     return "\n".join(lines) + "\n"
 
 
@@ -87,7 +87,7 @@ def collect_figures(here: StateDirectory, begun: DataFrame) -> dict[str, Any]:
 
 
 def _select_shown(groups: DataFrame, name: str) -> DataFrame:
-    """The groups with losses, and then the largest."""
+    """Selects the groups with losses, and then the largest."""
     counts = [count for count in COUNTS if name == "queues" or count not in state.OF_QUEUES_ONLY]
     rows = groups.selectExpr(*GROUPS[name], *counts, "latency_max", *_RATES, *PERCENTILES)
     first = F.expr("lost = 0"), F.expr("perhaps_ended = 0"), F.desc("acknowledged")
@@ -100,7 +100,7 @@ def find_period(now: StateMetadata, delays: Delays) -> Period:
 
 
 def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | None) -> Statement:
-    """Writes both files, each atomically, and returns their statement. Runs no Spark job."""
+    """Writes FIGURES and METRICS, each atomically, and returns their statement. Runs no Spark job."""
     totals, integrity = now.figures["totals"], check_integrity(now.files, is_running=True)
     popped = totals["lost_to_single_delivery"]
     statement = build_statement(now.ledger, find_period(now, delays), now.to_evidence(delays), now.latest_ms, popped)

@@ -85,7 +85,8 @@ def _migrate(old: StateDirectory, delay_ms: int) -> StateMetadata:
 
 
 def _convert_totals(old: StateDirectory, then: StateMetadata, certain: dict[str, int]) -> Ledger:
-    """A wrong delivery stays a violation if it was `certain`, or if nothing was ever in doubt."""
+    """Converts the totals of an old state to a ledger. A wrong delivery stays a violation if it was `certain`, or if
+    nothing was ever in doubt."""
     [closed] = (
         old.read("totals", state.TOTALS).where(f"NOT {state.IS_SHARE}").selectExpr(*add_up(state.COUNTS)).collect()
     )
@@ -106,7 +107,8 @@ def _convert_totals(old: StateDirectory, then: StateMetadata, certain: dict[str,
 
 
 def _read_offset(old: StateDirectory) -> Offset:
-    """Spark's log of a file source has its version, and then a line for each file. Every tenth file has all before."""
+    """Reads which files an old stream had processed. Spark's log of a file source has its version, and then a line for
+    each file. Every tenth file has all before."""
     if files.exists(path := f"{old.output}/{OFFSETS}/{old.number}"):
         return msgspec.json.decode(files.read(path), type=Offset)
     log = f"{old.output}/{CHECKPOINT}"

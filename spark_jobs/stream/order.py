@@ -34,8 +34,8 @@ FLOORS = "uid long, shard long, floor struct<sequence: long, address: string>"
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """The time up to which everything has arrived, for the batch before and for this one, and the delay before counting
-    is forced."""
+    """Holds the time up to which everything has arrived, for the batch before and for this one, and the delay before
+    counting is forced."""
 
     before_ms: int
     settled_ms: int
@@ -44,7 +44,8 @@ class Marks:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """`totals`: by queue and `is_closed` (final). `pending` and `floors`: the state."""
+    """Holds one batch's measurement of order. `totals` are by queue and by `is_closed`, which means final. `pending`
+    and `floors` go into the next state."""
 
     totals: DataFrame
     pending: DataFrame
@@ -52,8 +53,8 @@ class Part:
 
 
 def advance_order(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks, stage: str) -> Part:
-    """The part that ends in this batch. `messages`: all that were open; `stage` is a directory for intermediate
-    files."""
+    """Measures the order of the receives that are not counted yet, and closes the part that is final. `messages`: all
+    that were open; `stage` is a directory for intermediate files."""
     split = materialize(_split(_select_rows(pending, floors, messages, marks), marks), stage)
     ahead, by = split.where("NOT is_late"), [*QUEUE, "is_closed"]
     counted = count_order(rank_messages(ahead, [*SHARD, "is_closed"], ORDER_SENT, ORDER_RECEIVED), by)
@@ -64,7 +65,7 @@ def advance_order(pending: DataFrame, floors: DataFrame, messages: DataFrame, ma
 
 
 def _select_rows(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks) -> DataFrame:
-    """What was received and is not counted, and of each shard the first waiting message, which has no time of a
+    """Selects what was received and is not counted, and of each shard the first waiting message, which has no time of a
     receive. `is_late`: a later one is counted already."""
     is_new = f"{IS_PLACED} AND first_received_ms > {marks.before_ms}"
     own = messages.where(f"{is_new} OR {IS_WAITING} AND NOT is_pool AND NOT is_passed").select(_COLUMNS)
@@ -79,7 +80,7 @@ def _select_rows(pending: DataFrame, floors: DataFrame, messages: DataFrame, mar
 
 
 def _split(rows: DataFrame, marks: Marks) -> DataFrame:
-    """The received rows, with `is_closed` for those that are counted now."""
+    """Returns the received rows, with `is_closed` for those that are counted now."""
     ranked = rank_messages(rows, [*SHARD, "is_late"], ORDER_SENT, ["first_received_ms IS NULL", *ORDER_RECEIVED])
     shard = f"PARTITION BY {', '.join(SHARD)}, is_late"
     is_settled = f"coalesce(first_received_ms <= {marks.settled_ms}, false)"

@@ -45,7 +45,7 @@ _ATTEMPTS = 3
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What a stream reads and how it judges. Each may change at a restart."""
+    """Says what a stream reads and how it judges. Each may change at a restart."""
 
     folders: Sequence[str]
     delays: Delays
@@ -56,7 +56,7 @@ class Options:
 
 
 class Stream:
-    """The streaming audit of one output, which continues from its latest state. Raises JobError."""
+    """Runs the streaming audit of one output, which continues from its latest state. Raises JobError."""
 
     def __init__(self, spark: SparkSession, output: str, options: Options) -> None:
         self._job, self._spark, self._output, self._options = spark, spark.newSession(), output, options
@@ -66,7 +66,7 @@ class Stream:
         self._archive = connect(options.folders[0]) if options.is_archive else None
         self._idle: dict[str, FileSummary] = {}
         """The files without activity that were read since the last batch, by URL."""
-        self._said = self._kept_hour = ""
+        self._last_logged = self._kept_hour = ""
         if self._stored.figures:
             self._finish_batch()
 
@@ -128,7 +128,8 @@ class Stream:
             raise JobError(describe_unreadable("The journal", error)) from error
 
     def _run_batch(self, listing: Listing) -> dict[str, Exception]:
-        """Returns the files that could not be read."""
+        """Audits the listed files, commits and publishes the new state, and returns the files that could not be
+        read."""
         delays, stage = self._options.delays, f"{self._output}/stage"
         here = replace(self._directory, number=self._directory.number + 1)
         then = coverage.rewind(self._stored, delays, _read_clock_ms())
@@ -161,7 +162,8 @@ class Stream:
     def _advance(
         self, then: StateMetadata, new: Sequence[FileSummary], failed: Mapping[str, Exception]
     ) -> StateMetadata:
-        """A file that gave no line is a gap, unless the numbers of its incarnation will show that better."""
+        """Returns the metadata with the coverage of the new files. A file that gave no line is a gap, unless the
+        numbers of its incarnation will show that better."""
         known = {file.incarnation for file in (*then.files, *new)} - {""}
         empty = {file.path for file in new if not (file.node or file.bad)}
         silent = empty | {path for path in failed if known.isdisjoint(path.split("."))}
@@ -189,14 +191,14 @@ class Stream:
 
     def _publish(self, now: StateMetadata) -> None:
         text = publish(now, self._output, self._options.delays, self._options.since_ms).text
-        if text != self._said:
+        if text != self._last_logged:
             sys.stderr.write(f"audit: {text}\n")
-        self._said = text
+        self._last_logged = text
 
 
 def _check_version(read: Compacted, *, is_first: bool) -> None:
-    """Lines of an unknown version are gaps, since a batch that failed would fail again after each restart. Raises
-    UnknownVersion only if the stream has seen no other lines."""
+    """Warns of lines that another version wrote. Lines of an unknown version are gaps, since a batch that failed would
+    fail again after each restart. Raises UnknownVersion only if the stream has seen no other lines."""
     try:
         read.check_version()
     except UnknownVersion as error:

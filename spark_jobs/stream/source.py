@@ -25,7 +25,8 @@ FILES_MAX, BYTES_MAX = 5_000, 256 << 20
 
 
 class Offset(msgspec.Struct, frozen=True):
-    """What was read. Files are named by their keys in an archive, and otherwise by their URLs."""
+    """Records which journal files the stream has read. Files are named by their keys in an archive, and otherwise by
+    their URLs."""
 
     hour_ms: int | None = None
     """The first hour of the archive that is still listed; None without an archive."""
@@ -35,7 +36,7 @@ class Offset(msgspec.Struct, frozen=True):
 
 
 class Listing(msgspec.Struct, frozen=True):
-    """The files of the next batch: their names by their URLs, and the offset once they are read."""
+    """Holds the files of the next batch: their names by their URLs, and the offset once they are read."""
 
     names: dict[str, str]
     offset: Offset

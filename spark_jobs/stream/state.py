@@ -59,8 +59,9 @@ _EXACT_BITS = 11
 
 
 def clamp_times(steps: DataFrame, clock_ms: int, limit_ms: int) -> DataFrame:
-    """A step that is dated after the limit gets the time at which it is read, or it would not settle. Such a record of
-    the oldest message is left out, since it would cover messages that are not sent yet."""
+    """Corrects the steps that are dated in the future. A step that is dated after the limit gets the time at which it
+    is read, or it would not settle. Such a record of the oldest message is left out, since it would cover messages that
+    are not sent yet."""
     kept = steps.where(f"at_ms <= {limit_ms} OR NOT {event_in(EventName.ALIVE)}")
     return kept.withColumn("at_ms", F.expr(f"if(at_ms > {limit_ms}, {clock_ms}, at_ms)"))
 
@@ -81,18 +82,18 @@ def negate(counts: DataFrame, names: Sequence[str]) -> DataFrame:
 
 
 def add_totals(*parts: DataFrame) -> DataFrame:
-    """As TOTALS: the sums by queue. A part may lack columns that another has."""
+    """Adds up the parts by queue, as TOTALS. A part may lack columns that another has."""
     return aggregate(union_all(*parts), QUEUE, *add_up(COUNTS), "max(latency_max) AS latency_max")
 
 
 def round_latencies(counts: DataFrame) -> DataFrame:
-    """The same rows, with `latency_ms` rounded down."""
+    """Rounds `latency_ms` down to its histogram bucket."""
     step = f"bigint(pow(2, greatest(0, length(bin(latency_ms)) - {_EXACT_BITS})))"
     return counts.withColumn("latency_ms", F.expr(f"latency_ms - latency_ms % {step}"))
 
 
 def add_latencies(before: DataFrame, counts: DataFrame, latest_ms: int) -> DataFrame:
-    """The sum of both, as LATENCIES. Hours older than HOURS_KEPT, and those of shares, are merged: start 0."""
+    """Returns the sum of both, as LATENCIES. Hours older than HOURS_KEPT, and those of shares, are merged: start 0."""
     from_ms = f"if(from_ms < {latest_ms - HOURS_KEPT * HOUR_MS} OR {IS_SHARE}, 0, from_ms)"
     rows = union_all(before, counts.where("messages != 0").select(before.columns)).withColumn(
         "from_ms", F.expr(from_ms)
@@ -101,7 +102,7 @@ def add_latencies(before: DataFrame, counts: DataFrame, latest_ms: int) -> DataF
 
 
 def with_shares(rows: DataFrame) -> DataFrame:
-    """Each row, and a copy for its `tenant` and for its `run`, if it has one."""
+    """Returns each row, and a copy for its `tenant` and for its `run`, if it has one."""
     names = ", ".join(f"concat('{label}:', nullif({label}, ''))" for label in ("tenant", "run"))
     copies = rows.withColumn("queue", F.expr(f"explode(array(queue, {names}))")).where("queue IS NOT NULL")
     return copies.withColumn("uid", F.expr(f"if({IS_SHARE}, xxhash64(uid, queue), uid)"))
@@ -114,6 +115,6 @@ def with_labels(rows: DataFrame) -> DataFrame:
 
 
 def retain_largest(totals: DataFrame) -> DataFrame:
-    """The totals of all queues and of the largest shares."""
+    """Returns the totals of all queues and of the largest shares."""
     largest = totals.where(IS_SHARE).orderBy(F.desc("acknowledged"), "uid").limit(SHARES_MAX)
     return union_all(totals.where(f"NOT {IS_SHARE}"), largest)

@@ -25,7 +25,7 @@ TABLES = ("events", "messages", "findings", "verdicts", "lost", "bad_lines")
 
 @dataclass(slots=True)
 class TableChanges:
-    """What one batch changes in the tables of an output. `new` is the directory of its files."""
+    """Stages and applies what one batch changes in the tables of an output. `new` is the directory of its files."""
 
     spark: SparkSession
     output: str
@@ -40,7 +40,8 @@ class TableChanges:
         return rows.where(~F.col("file").isin(self.replaced)) if self.replaced else rows
 
     def give_up(self, table: str, partitions: Iterable[str], addresses: DataFrame) -> list[str]:
-        """Gives up the files with any of these addresses, and returns them. The caller appends their other rows."""
+        """Marks the files with any of these addresses as replaced, and returns them. The caller appends their other
+        rows."""
         rows = self.read(table, "address string", partitions).join(addresses, "address", "left_semi")
         names = [name for (name,) in rows.select("file").distinct().collect()]
         self.replaced += names
@@ -50,7 +51,7 @@ class TableChanges:
         return read_parquet(self.spark, schema, *(f"{self.output}/{name}" for name in names))
 
     def give_up_partitions(self, table: str, partitions: Iterable[str]) -> None:
-        """Gives up all their files."""
+        """Marks all files of these partitions as replaced."""
         self.replaced += [name for one in partitions for name in _list(self.output, f"{table}/{one}")]
 
     def append(self, table: str, rows: DataFrame) -> list[str]:
@@ -64,7 +65,8 @@ class TableChanges:
         return {name for name in names if name_partition(from_ms) <= name <= name_partition(until_ms)}
 
     def apply(self, settled_ms: int) -> None:
-        """Changes the tables. A file of messages is named after the hour in which they were closed. Idempotent."""
+        """Removes the replaced files from the published tables, and moves the new ones in. A file of messages is named
+        after the hour in which they were closed. Idempotent."""
         files.remove(*(f"{self.output}/{name}" for name in self.replaced))
         for name in _list(self.new, "*/*"):
             closed = f".{name_hour(settled_ms)}" if name.startswith("messages/") else ""
