@@ -30,8 +30,8 @@ NOT_HERE = (
 
 
 async def admit(console: Console, request: web.Request) -> RequestContext:
-    """The request's context; `is_logged_in` is False when a login is required. Raises AccessDenied when the console
-    may not be used from the client's address, StoreUnavailable."""
+    """Identifies the user, and returns the request's context; `is_logged_in` is False when a login is required. Raises
+    AccessDenied when the console may not be used from the client's address, StoreUnavailable."""
     identities = await console.accounts.identities()
     users, is_locked = {user.name: user for user in identities.users}, is_console_locked(identities)
     if not is_locked and not is_from_this_machine(request):
@@ -53,8 +53,8 @@ async def admit(console: Console, request: web.Request) -> RequestContext:
 
 
 def describe_failure(console: Console, request: web.BaseRequest, error: CqsError) -> str:
-    """The text of the server's own failure, without details for a stranger. The store may be what has failed, so the
-    session is checked against the users that were last read."""
+    """Returns the text of the server's own failure, without details for a stranger. The store may be what has failed,
+    so the session is checked against the users that were last read."""
     users = {user.name: user for user in console.accounts.get_cached_identities().users}
     user = _find_user(console.sessions.read(request.cookies.get(COOKIE, "")), users)
     return str(error) if user is not None or may_see_details(request) else UNAVAILABLE

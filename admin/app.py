@@ -53,7 +53,7 @@ Reserve = Callable[[Hashable], Awaitable[Permit]]
 
 
 def make_application(console: Console, receive: Receive, reserve: Reserve) -> web.Application:
-    """The whole console; it expects paths that start with /ADMIN. `receive` reads the bodies of forms."""
+    """Builds the whole console; it expects paths that start with /ADMIN. `receive` reads the bodies of forms."""
     application = web.Application(middlewares=[_middleware], client_max_size=1)
     application[CONSOLE], application[_COMPILING] = console, asyncio.Lock()
     undo.listen(console)
@@ -78,7 +78,8 @@ async def _shut_down(application: web.Application) -> None:
 
 
 async def _to_root(request: web.Request) -> web.StreamResponse:
-    """Relative to where the browser is, so that it also works behind a proxy that adds a path without saying so."""
+    """Redirects to the overview. The URL is relative to where the browser is, so that it also works behind a proxy that
+    adds a path without saying so."""
     raise web.HTTPPermanentRedirect(PREFIX.removeprefix("/") + "/")
 
 
@@ -102,7 +103,7 @@ async def _middleware(request: web.Request, handler: responses.Handler) -> web.S
 
 
 async def _compile_templates(application: web.Application) -> None:
-    """The first visit waits for a thread to do it, so that the queues need not wait for any page's template."""
+    """Compiles all templates in a thread at the first visit, so that no page blocks the event loop for that."""
     templates = application[CONSOLE].templates
     async with application[_COMPILING]:
         if not templates.is_compiled:
@@ -126,7 +127,7 @@ def _page_handler(route: Page, reserve: Reserve) -> responses.Handler:
         context = await admit(request.app[CONSOLE], request)
         response = _authorize(context, route.permission)
         if response is None:
-            response = await _run_in_room(context, route, reserve, partial(route.show, context))
+            response = await _run_in_budget(context, route, reserve, partial(route.show, context))
         return responses.with_cookies(context, response)
 
     return handle
@@ -143,7 +144,7 @@ def _action_handler(route: Action, receive: Receive, reserve: Reserve) -> respon
             try:
                 form = await read_form(request, upload, route.bytes_max)
                 run = partial(_check_token_and_run, context, route, form)
-                response = await _run_in_room(context, route, reserve, run)
+                response = await _run_in_budget(context, route, reserve, run)
             finally:
                 upload.release()
         return responses.with_cookies(context, response)
@@ -151,10 +152,11 @@ def _action_handler(route: Action, receive: Receive, reserve: Reserve) -> respon
     return handle
 
 
-async def _run_in_room(
+async def _run_in_budget(
     context: RequestContext, route: Page | Action, reserve: Reserve, run: Callable[[], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Counts the messages that it reads, and then its response until the request's task has written that."""
+    """Runs the handler within the server's memory budget. That counts the messages which it reads, and then its
+    response until the request's task has written that."""
     task = asyncio.current_task()
     if not route.reads_messages or task is None:
         return await run()
@@ -174,7 +176,8 @@ async def _check_token_and_run(context: RequestContext, route: Action, form: For
 
 
 def _authorize(context: RequestContext, permission: str | None) -> web.StreamResponse | None:
-    """The login page if nobody is logged in; raises AccessDenied for a user without permission; otherwise None."""
+    """Checks the user's permission, and returns None if the request may go on. Returns the way to the login page if
+    nobody is logged in, and raises AccessDenied for a user without the permission."""
     if permission is None:
         return None
     if not context.is_logged_in:

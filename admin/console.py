@@ -36,8 +36,8 @@ Nodes = Callable[[], Awaitable[Sequence[Node]]]
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What the pages show about the server. `mode` is open, signed or enforced; `data` is the data directory, "" for
-    memory."""
+    """Holds what the pages show about the server. `mode` is open, signed or enforced; `data` is the data directory, ""
+    for memory."""
 
     version: str = ""
     node: str = ""
@@ -75,7 +75,7 @@ class About:
 
 @dataclass(frozen=True, slots=True)
 class Console:
-    """Everything belongs to one event loop."""
+    """Holds the engine and the state that all of the console's handlers share. It belongs to one event loop."""
 
     engine: Engine
     accounts: Accounts
@@ -103,7 +103,7 @@ CONSOLE = web.AppKey("console", Console)
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """Assets and templates; read and compiled once, they can serve several consoles."""
+    """Holds the static files and the templates, which are read once and can serve several consoles."""
 
     assets: Assets = field(default_factory=Assets)
     templates: Templates = field(default_factory=Templates)
@@ -120,8 +120,8 @@ def make_console(
     pending_changes: PendingChanges | None = None,
     change_log: ChangeLog | None = None,
 ) -> Console:
-    """`secret` is the cluster's, so that every node can read every cookie. `recent_events` must be one of the engine's
-    event listeners; otherwise it receives no events."""
+    """Assembles a console for the engine. `secret` is the cluster's, so that every node can read every cookie.
+    `recent_events` must be one of the engine's event listeners; otherwise it receives no events."""
     resources = resources or Resources()
 
     def has_older_peer() -> bool:

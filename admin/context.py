@@ -29,9 +29,9 @@ LogItem = Change
 
 
 class ActionResult(NamedTuple):
-    """The result of an action. `path`: where to redirect; `key`: the ID and secret of a new access key, for the
-    next page only. The change log gets `log_items`; without them, what the service has noted (`cqs.changes.notes`);
-    without that, `target` and `detail`."""
+    """Tells what an action has done, and which page comes next. `path`: where to redirect; `key`: the ID and secret of
+    a new access key, for the next page only. The change log gets `log_items`; without them, what the service has noted
+    (`cqs.changes.notes`); without that, `target` and `detail`."""
 
     text: str
     path: str
@@ -43,7 +43,7 @@ class ActionResult(NamedTuple):
 
 @dataclass(frozen=True)
 class RequestContext:
-    """Belongs to one request."""
+    """Gives a handler its request, session and user, checks that user's permissions, and renders the page."""
 
     request: web.BaseRequest
     parts: Mapping[str, str]
@@ -62,8 +62,8 @@ class RequestContext:
 
     @cached_property
     def account(self) -> str:
-        """The account being viewed: from the path or the query, else the viewer's own; never one that the viewer may
-        not see."""
+        """Returns the account being viewed: from the path or the query, else the viewer's own; never one that the
+        viewer may not see."""
         wanted = self.parts.get("account") or self.query("account")
         return wanted if wanted and self.viewer.sees(wanted) else self.viewer.account
 
@@ -74,31 +74,31 @@ class RequestContext:
 
     @property
     def is_refresh(self) -> bool:
-        """Whether the page itself requested its live part."""
+        """Returns whether the page itself requested its live part."""
         return self.request.headers.get("HX-Request") == "true"
 
     @property
     def is_secure(self) -> bool:
-        """Whether the browser appears to have come over TLS. Used only for links and cookies, which affect only that
-        browser."""
+        """Returns whether the browser appears to have come over TLS. Used only for links and cookies, which affect only
+        that browser."""
         about = self.console.about
         is_forwarded = about.is_forwarded_trusted and read_forwarded(self.request, "X-Forwarded-Proto") == "https"
         return is_forwarded or is_secure(self.request, about.proxies)
 
     @property
     def endpoint(self) -> str:
-        """The server's URL for API clients, as the browser sees it."""
+        """Returns the server's URL for API clients, as the browser sees it."""
         host = self.request.headers.get("Host", "localhost")
         return self.console.about.public_url or f"{'https' if self.is_secure else 'http'}://{host}"
 
     @cached_property
     def address(self) -> str:
-        """The client's address, as far as known."""
+        """Returns the client's address, as far as known."""
         return client_address(self.request, self.console.about.proxies)
 
     @property
     def circumstances(self) -> Circumstances:
-        """What the conditions of a policy may refer to."""
+        """Returns what the conditions of a policy may refer to."""
         return Circumstances(
             now_ms=self.now_ms,
             source_ip=self.address or None,
@@ -107,26 +107,26 @@ class RequestContext:
         )
 
     def query(self, name: str, default: str = "") -> str:
-        """A value of the query string, truncated to QUERY_LENGTH_MAX."""
+        """Returns a value of the query string, truncated to QUERY_LENGTH_MAX."""
         return self.request.query.get(name, default)[:QUERY_LENGTH_MAX]
 
     def number(self, name: str, default: int, low: int, high: int) -> int:
-        """A number in the query string; the default if it is invalid or out of range."""
+        """Returns a number in the query string; the default if it is invalid or out of range."""
         text = self.query(name)
         is_fine = text.isascii() and text.isdigit() and len(text) < 19
         return int(text) if is_fine and low <= int(text) <= high else default
 
     def path_number(self, part: str) -> int:
-        """A part of the path as a number; 0 = it is not one."""
+        """Returns a part of the path as a number, or 0 if it is not one."""
         text = self.parts[part]
         return int(text) if text.isascii() and text.isdigit() and len(text) < 19 else 0
 
     def queue(self, permission: str) -> Queue:
-        """The queue in the path. Raises QueueDoesNotExist, AccessDenied."""
+        """Returns the queue in the path. Raises QueueDoesNotExist, AccessDenied."""
         return self.queue_named(QueueName(self.parts["account"], self.parts["queue"]), permission)
 
     def queue_named(self, name: QueueName, permission: str) -> Queue:
-        """The queue, if the viewer has this permission on it. Raises QueueDoesNotExist, AccessDenied."""
+        """Returns the queue, if the viewer has this permission on it. Raises QueueDoesNotExist, AccessDenied."""
         if not self.viewer.sees(name.account):
             raise QueueDoesNotExist
         queue = self.console.engine.registry.find(name)
@@ -134,7 +134,7 @@ class RequestContext:
         return queue
 
     def may_on_queue(self, permission: str, queue: Queue) -> bool:
-        """Whether the viewer may do this to a queue of an account that they see."""
+        """Returns whether the viewer may do this to a queue of an account that they see."""
         try:
             self._check(permission, queue)
         except AccessDenied:
@@ -145,8 +145,9 @@ class RequestContext:
         self.viewer.check_queue(permission, queue, self.circumstances if self.console.about.is_enforced else None)
 
     async def reauthorize(self) -> RequestContext:
-        """This context with the user's current permissions, for work done after the response. Raises AccessDenied if
-        the user has since been deleted or disabled, or all sessions of the user were ended, StoreUnavailable."""
+        """Returns this context with the user's current permissions, for work done after the response. Raises
+        AccessDenied if the user has since been deleted or disabled, or all sessions of the user were ended,
+        StoreUnavailable."""
         if not self.viewer.user:
             return self
         users = (await self.console.accounts.identities()).users
@@ -158,13 +159,13 @@ class RequestContext:
         return replace(self, viewer=make_viewer(user, self.console.about.home))
 
     async def names(self) -> dict[str, str]:
-        """User names by the ID under which they send and receive. Raises StoreUnavailable."""
+        """Returns user names by the ID under which they send and receive. Raises StoreUnavailable."""
         everybody = (await self.console.accounts.identities()).users
         return {user.user_id: user.name for user in everybody if self.viewer.sees(user.account)}
 
     @property
     def is_server_account(self) -> bool:
-        """Whether the viewer belongs to the server's own account: other accounts may not see the nodes."""
+        """Returns whether the viewer belongs to the server's own account: other accounts may not see the nodes."""
         return self.viewer.account == self.console.about.home
 
     def check_server_account(self) -> None:
@@ -173,11 +174,13 @@ class RequestContext:
             raise AccessDenied(f"Only users of the server's own account ({self.console.about.home}) may do this.")
 
     def may(self, permission: str) -> bool:
-        """For templates: whether to offer it. The server checks again when it is done."""
+        """Returns whether the viewer's role has the permission, so that a template can offer the action. The server
+        checks again when it is done."""
         return self.viewer.may(permission)
 
     def here(self, path: str = "", /, **changes: object) -> str:
-        """The URL of this page, or of another with the same query, with some values changed; "" removes a value."""
+        """Returns the URL of this page, or of another with the same query, with some values changed; "" removes a
+        value."""
         query: dict[str, object] = {name: self.request.query.getall(name) for name in self.request.query}
         for name, value in changes.items():
             query.pop(name, None)
@@ -186,8 +189,8 @@ class RequestContext:
         return self.links.to(path or self.request.rel_url.raw_path.removeprefix(PREFIX), query)
 
     def page(self, template: str, *, status: int = 200, **values: object) -> web.Response:
-        """The page, or only its live part when the page itself requests it. The header tells the script that it is
-        ours, and not what a proxy answers in our place."""
+        """Renders the page, or only its live part when the page itself requests it. The header tells the script that it
+        is ours, and not what a proxy answers in our place."""
         everything = {
             **values,
             "context": self,
@@ -203,12 +206,12 @@ class RequestContext:
 
     @property
     def pending(self) -> list[PendingChange]:
-        """Changes that are about to be made in the account being viewed."""
+        """Returns the changes that are about to be made in the account being viewed."""
         return self.console.pending_changes.in_account(self.account) if self.is_logged_in else []
 
     @property
     def worker(self) -> str:
-        """Which of the node's workers answers; "" = there is only one process."""
+        """Returns the name of the worker that answers, or "" if the node has only one process."""
         return self.console.engine.workers.name
 
     @property
@@ -217,6 +220,6 @@ class RequestContext:
 
     @property
     def theme(self) -> str:
-        """light or dark if chosen explicitly, "" = the system's setting."""
+        """Returns "light" or "dark" if the user has chosen one, or "" for the system's setting."""
         chosen = self.request.cookies.get("cqs_theme", "")
         return chosen if chosen in ("light", "dark") else ""

@@ -28,7 +28,7 @@ _PLAIN_NAME = re.compile(r"[^A-Za-z0-9._-]+")
 
 
 def attachment(content: bytes, name: str, content_type: str) -> web.Response:
-    """The bytes as a download with this name."""
+    """Returns the bytes as a download with this name."""
     plain = _PLAIN_NAME.sub("_", name)[:120] or "file"
     response = web.Response(body=content)
     response.headers["Content-Type"] = content_type
@@ -38,13 +38,14 @@ def attachment(content: bytes, name: str, content_type: str) -> web.Response:
 
 
 async def table(name: str, head: Sequence[str], rows: Sequence[Sequence[object]]) -> web.Response:
-    """The rows as a CSV download, written in a thread: they may be megabytes, and the event loop must not block."""
+    """Returns the rows as a CSV download, written in a thread: they may be megabytes, and the event loop must not
+    block."""
     content = await asyncio.to_thread(as_csv, head, rows)
     return attachment(content, name, "text/csv; charset=utf-8")
 
 
 def as_csv(head: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
-    """A table for spreadsheets, in UTF-8 with a byte order mark."""
+    """Encodes a table for spreadsheets, in UTF-8 with a byte order mark."""
     out = io.StringIO()
     writer = csv.writer(out)
     writer.writerow(head)
@@ -53,7 +54,7 @@ def as_csv(head: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
 
 
 def as_toml(queues: Iterable[Queue], home: str) -> bytes:
-    """The queues as the configuration file declares them; defaults are omitted."""
+    """Encodes the queues as the configuration file declares them; defaults are omitted."""
     return "\n".join(_declared(queue, home) for queue in queues).encode()
 
 
@@ -88,5 +89,5 @@ def _table(texts: dict[str, str]) -> str:
 
 
 def _string(text: str) -> str:
-    """A TOML basic string: JSON's escapes are a subset of TOML's."""
+    """Returns a TOML basic string: JSON's escapes are a subset of TOML's."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -22,7 +22,7 @@ _WORDS = {404: "There is no such page.", 405: "This page does not accept that me
 
 
 async def static(request: web.Request) -> web.StreamResponse:
-    """A script, style or picture. Available to anybody who may see the login page."""
+    """Serves a script, style or picture. Available to anybody who may see the login page."""
     asset = request.app[CONSOLE].assets.get(request.match_info["name"])
     if asset is None:
         raise web.HTTPNotFound
@@ -37,13 +37,13 @@ async def static(request: web.Request) -> web.StreamResponse:
 
 
 def redirect(path: str) -> web.Response:
-    """After a POST: the browser GETs this path."""
+    """Returns a 303 response, which makes the browser GET this path."""
     return web.Response(status=303, headers={"Location": path})
 
 
 def to_login(context: RequestContext) -> web.StreamResponse:
-    """The login page, which leads back here. A link from another site sends no cookie (SameSite=Strict), so such a
-    request is repeated once from this page, which does send it."""
+    """Sends the browser to the login page, which leads back here. A link from another site sends no cookie
+    (SameSite=Strict), so such a request is repeated once from this page, which does send it."""
     request = context.request
     if context.is_refresh:
         return web.Response(status=401, headers={"HX-Refresh": "true"})
@@ -54,7 +54,7 @@ def to_login(context: RequestContext) -> web.StreamResponse:
 
 
 def expired(context: RequestContext) -> web.StreamResponse:
-    """The form's token does not belong to this session: nothing was done."""
+    """Answers a form whose token does not belong to this session, and says that nothing was done."""
     if not context.is_logged_in:
         return to_login(context)
     return context.page("error.html", status=403, title="Out of date", text=EXPIRED)
@@ -72,7 +72,7 @@ def back(context: RequestContext, form: Form, text: str) -> web.Response:
 
 
 def read_back_path(context: RequestContext, form: Form) -> str:
-    """The page that a form says it is on, if that is one of ours."""
+    """Returns the page that a form says it is on, if that is one of ours."""
     wanted = form.text("back")
     return wanted if context.links.is_ours(wanted) else context.links.to("/")
 
@@ -103,7 +103,7 @@ def with_cookies(context: RequestContext, response: web.StreamResponse) -> web.S
 
 
 def set_cookie(context: RequestContext, response: web.StreamResponse, name: str, value: str, age_s: int) -> None:
-    """Not readable by scripts, not sent by other sites."""
+    """Sets a cookie that scripts can't read, and that requests from other sites do not carry."""
     path = context.links.base
     response.set_cookie(
         name, value, max_age=age_s, path=path, httponly=True, samesite="Strict", secure=context.is_secure
@@ -122,7 +122,7 @@ def to_redirect(error: web.HTTPException) -> web.Response:
 
 
 async def failure(request: web.Request, error: CqsError, status: int) -> web.StreamResponse:
-    """The error as a page; a bare one if the requester is unknown."""
+    """Renders the error as a page; a bare one if the requester is unknown."""
     try:
         context = await admit(request.app[CONSOLE], request)
     except CqsError as refused:

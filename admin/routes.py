@@ -70,8 +70,8 @@ Retry = Callable[[RequestContext, Form, CqsError], Awaitable[web.StreamResponse]
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Shown by GET; changes nothing. `permission` is what a viewer's role must have; None = anybody, logged in or
-    not."""
+    """Describes a GET route, which changes nothing. The viewer's role must have `permission`; if that is None, no login
+    is needed."""
 
     path: str
     show: Show
@@ -81,8 +81,8 @@ class Page:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """Performed by POST, with the session's token; recorded in the change log under `name`, which is also the
-    permission unless another one is given. A failure is shown by `retry` with everything that was entered, or else on
+    """Describes a POST route, which needs the session's token. The change log records it under `name`, which is also
+    its permission unless another is given. A failure is shown by `retry` with everything that was entered, or else on
     the page that the user came from."""
 
     path: str

@@ -35,7 +35,7 @@ _KEYS = '--user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"'
 
 
 class Names(NamedTuple):
-    """How `cqs` refers to a queue: by its name in the `home` account, else by its URL."""
+    """Decides how `cqs` refers to a queue: by its name in the `home` account, else by its URL."""
 
     endpoint: str
     home: str
@@ -49,8 +49,8 @@ class Names(NamedTuple):
 
 
 def snippets(context: RequestContext, *calls: tuple[str, Params], cqs: str = "") -> Snippets:
-    """The calls, in order: action and parameters by their API names. `cqs`: the words after `cqs`, if they can't be
-    derived from the parameters."""
+    """Renders the calls for each tool, as pairs of title and text. A call is an action and its parameters, by their API
+    names. `cqs` gives the words after `cqs`, if they can't be derived from the parameters."""
     region = context.console.engine.tuning.region
     found = []
     own = (
@@ -72,7 +72,7 @@ def snippets(context: RequestContext, *calls: tuple[str, Params], cqs: str = "")
 
 
 def labelled_snippets(context: RequestContext, *acts: tuple[str, str, Params]) -> Snippets:
-    """Several independent actions of a page: label, action and parameters of each."""
+    """Renders several independent actions of a page: label, action and parameters of each."""
     return [
         (f"{name}: {title}", text)
         for name, action, params in acts
@@ -81,12 +81,12 @@ def labelled_snippets(context: RequestContext, *acts: tuple[str, str, Params]) -
 
 
 def queue_url(context: RequestContext, queue: Queue) -> str:
-    """The queue's URL for API clients."""
+    """Returns the queue's URL for API clients."""
     return f"{context.endpoint}/{queue.account}/{queue.name}"
 
 
 def named(context: RequestContext, arn: str) -> str:
-    """How `cqs` refers to the queue."""
+    """Returns how `cqs` refers to the queue."""
     return Names(context.endpoint, context.console.about.home).of_arn(arn)
 
 
@@ -115,7 +115,8 @@ def _boto3(action: str, params: Params) -> str:
 
 
 def _key_variables(context: RequestContext) -> str:
-    """AWS's tools require keys, and in open mode any keys will do."""
+    """Returns the variables with dummy keys that precede a command in open mode. AWS's tools require keys, and in open
+    mode any keys will do."""
     return f"AWS_ACCESS_KEY_ID={context.account} AWS_SECRET_ACCESS_KEY=any " if _is_open(context) else ""
 
 
@@ -129,7 +130,7 @@ def _is_open(context: RequestContext) -> bool:
 
 
 def _curl_credentials(context: RequestContext, region: str) -> str:
-    """curl's credentials options, where the server needs them."""
+    """Returns curl's credentials options, where the server needs them."""
     about = context.console.about
     if _is_open(context):
         return f"--aws-sigv4 aws:amz:{region}:sqs --user {context.account}:any" if context.account != about.home else ""
@@ -137,7 +138,8 @@ def _curl_credentials(context: RequestContext, region: str) -> str:
 
 
 def _curl(endpoint: str, credentials: str, action: str, params: Params) -> str:
-    """curl's `-d` reads an argument that begins with @ from a file; JSON begins with a brace."""
+    """Renders the call as a curl command. curl's `-d` reads an argument that begins with @ from a file; JSON begins
+    with a brace."""
     headers = shlex.join(["-H", "Content-Type: application/x-amz-json-1.0", "-H", f"X-Amz-Target: AmazonSQS.{action}"])
     body = shlex.join(["-d", json.dumps(params, ensure_ascii=False)])
     return " ".join(one for one in ("curl", shlex.quote(endpoint + "/"), credentials, headers, body) if one)
@@ -151,15 +153,15 @@ _Translator = Callable[[Mapping[str, Any], Names], list[str] | None]
 
 
 def to_cqs_arguments(action: str, params: Params, names: Names) -> list[str] | None:
-    """The words after `cqs`; None = there is no such command, or it would read a file or standard input in place of a
-    value."""
+    """Returns the words after `cqs`; None = there is no such command, or it would read a file or standard input in
+    place of a value."""
     translate = _ACTIONS.get(action)
     words = translate(params, names) if translate is not None else None
     return None if words is None or any(map(_READ_BY_CQS.search, words)) else words
 
 
 def _line(command: str, options: list[str], *given: str) -> list[str]:
-    """Positional arguments come last, after `--` if one looks like an option."""
+    """Assembles the words of a command. Positional arguments come last, after `--` if one looks like an option."""
     end = ["--"] if any(one.startswith("-") for one in given) else []
     return [command, *options, *end, *given]
 

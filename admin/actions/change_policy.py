@@ -16,7 +16,7 @@ from .undo import offer
 
 
 async def save(context: RequestContext, form: Form) -> ActionResult:
-    """The text becomes the policy. Raises BadInput, InvalidAttributeValue with the reason, and what
+    """Saves the form's text as the queue's policy. Raises BadInput, InvalidAttributeValue with the reason, and what
     `queues.change_settings` raises."""
     queue = context.queue("SetQueueAttributes")
     text = read_edit(form, "policy", write_policy(queue.settings.policy), "this queue", queue)

@@ -17,7 +17,8 @@ from .undo import offer
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, and what `queues.change_settings` and `tags.tag` raise."""
+    """Saves the edited settings and tags, and offers to undo that. Raises BadInput, and what `queues.change_settings`
+    and `tags.tag` raise."""
     queue = context.queue("SetQueueAttributes")
     engine = context.console.engine
     now = write_editable(queue)
@@ -46,7 +47,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
 
 
 def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str, str]) -> dict[str, object]:
-    """A setting of several fields takes those that were not edited from the queue as it is now."""
+    """Returns the settings that the user has changed. A setting of several fields takes those that were not edited from
+    the queue as it is now."""
     entered = {name: form.text(name, value) for name, value in shown.items()} | {"tags": shown["tags"]}
     for one in PLAIN:
         if one.kind is SWITCH and one.suits(is_fifo=queue.settings.is_fifo):
@@ -58,7 +60,7 @@ def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str
 
 
 def _read_tag_changes(form: Form, queue: Queue, shown: str) -> tuple[list[str], dict[str, str]]:
-    """The tags to remove, and those to add or change."""
+    """Returns the tags to remove, and those to add or change."""
     entered = read_tags(form.text("tags", shown))
     edited = find_edits(read_tags(shown), entered, queue.tags, "this queue")
     return [key for key in edited if key not in entered], {key: entered[key] for key in edited if key in entered}

@@ -13,7 +13,8 @@ from ..forms.queue import may_own, only_changes, read_settings, read_tags
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, and what `queues.create` raises; an existing queue of that name is an error."""
+    """Creates the queue that the form describes. Raises BadInput, and what `queues.create` raises; an existing queue of
+    that name is an error."""
     account = form.word("account", context.account)
     if not may_own(context.viewer, account):
         raise BadInput("Account: enter the twelve digits of an account that you may use.")

@@ -10,7 +10,7 @@ from ..render.formats import counted
 
 
 async def drain(context: RequestContext, form: Form) -> ActionResult:
-    """Raises AccessDenied, UnsupportedOperation."""
+    """Drains this node or, in a pair, hands over to the standby. Raises AccessDenied, UnsupportedOperation."""
     context.check_server_account()
     if (election := context.console.engine.cluster.election) is not None:
         service.hand_over(election)
@@ -24,7 +24,7 @@ async def drain(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def resume(context: RequestContext, form: Form) -> ActionResult:
-    """Raises AccessDenied."""
+    """Puts this node back into service. Raises AccessDenied."""
     context.check_server_account()
     await service.resume(context.console.engine)
     return ActionResult(

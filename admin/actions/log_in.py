@@ -27,7 +27,8 @@ _TRIED, _FORGIVEN = "tried", "forgiven"
 
 
 async def act(context: RequestContext, form: Form) -> web.StreamResponse:
-    """The requested page, with a new session; or the form again, with 401 or (locked) 429."""
+    """Checks the password, starts a new session and redirects to the requested page. Otherwise it shows the form again,
+    with the status 401, or 429 after too many attempts."""
     console, address = context.console, context.address
     name, goal = form.word("user")[:_NAME_MAX], login.resolve_next_path(context, form.text("next"))
     wait_ms = console.throttle.begin(name, address)

@@ -10,7 +10,8 @@ from ..views.users import find_user
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
-    """The next page shows the secret, once. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Creates an access key for the user. The next page shows the secret, once. Raises IdentityError, StoreUnavailable,
+    OutcomeUnknown."""
     name = (await find_user(context, context.parts["user"])).user.name
     accounts = await context.console.accounts.admit(context.viewer.account)
     key = await accounts.add_key(name)
@@ -19,7 +20,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
-    """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Enables or disables one of the user's access keys. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name, key_id = await _own_key(context, form)
     is_enabled = form.is_on("enabled")
     accounts = await context.console.accounts.admit(context.viewer.account)
@@ -29,7 +30,7 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def drop(context: RequestContext, form: Form) -> ActionResult:
-    """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Deletes one of the user's access keys. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name, key_id = await _own_key(context, form)
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.drop_key(key_id)
@@ -37,7 +38,7 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def _own_key(context: RequestContext, form: Form) -> tuple[str, str]:
-    """The user in the path and the key in the form, which must be that user's."""
+    """Returns the user in the path and the key in the form, which must be that user's."""
     person = await find_user(context, context.parts["user"])
     key_id = form.word("key")
     if key_id not in {key.key_id for key in person.keys}:

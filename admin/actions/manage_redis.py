@@ -9,7 +9,7 @@ from ..forms.parse import BadInput, Form
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
-    """Raises AccessDenied, and what `add_server` raises."""
+    """Adds the Redis server at the form's address to the cluster. Raises AccessDenied, and what `add_server` raises."""
     context.check_server_account()
     address = form.word("address")
     await server_changes.add_server(context.console.engine.cluster, address)
@@ -17,7 +17,8 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def remove(context: RequestContext, form: Form) -> ActionResult:
-    """After the server's name was typed. Raises AccessDenied, BadInput, and what `remove_server` raises."""
+    """Removes a Redis server from the cluster, if the user has typed its name. Raises AccessDenied, BadInput, and what
+    `remove_server` raises."""
     context.check_server_account()
     name = form.word("server")
     if form.word("typed") != name:

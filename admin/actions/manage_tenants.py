@@ -22,7 +22,7 @@ from .undo import schedule
 
 
 async def set_paused(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, and what `tenants.set_limits` raises."""
+    """Pauses or resumes the tenant. Raises BadInput, and what `tenants.set_limits` raises."""
     queue, tenant = context.queue("SetTenant"), read_tenant(context)
     is_paused = form.chosen("do", "What to do", ("pause", "resume")) == "pause"
     await tenants.set_limits(context.console.engine, queue, tenant, TenantLimits(is_paused=is_paused))
@@ -31,7 +31,8 @@ async def set_paused(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_limits(context: RequestContext, form: Form) -> ActionResult:
-    """Writes and logs only what the user edited. Raises BadInput, and what `tenants.set_limits` raises."""
+    """Saves and logs those of the tenant's limits that the user edited. Raises BadInput, and what `tenants.set_limits`
+    raises."""
     queue, tenant = context.queue("SetTenant"), read_tenant(context)
     pool = require_pool(queue)
     now = write_limits(pool, tenant)
@@ -51,8 +52,8 @@ async def set_limits(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def purge(context: RequestContext, form: Form) -> ActionResult:
-    """After the time in which it can be undone, with the user's permissions at that time. Raises BadInput, and what
-    `zones.purge` raises."""
+    """Purges a tenant or a zone after the undo delay, with the user's permissions at that time. Raises BadInput, and
+    what `zones.purge` raises."""
     queue, selection = context.queue("PurgeZone"), read_selection(context)
     require_pool(queue)
     name = name_of(selection) or UNGROUPED
@@ -79,7 +80,8 @@ async def purge(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def _purge_backlog(engine: Engine, queue: Queue, selection: Selection) -> int:
-    """How many were deleted. It stops after as many as there were at first, so it ends even if sends go on."""
+    """Deletes the selected messages, and returns their number. It stops after as many as there were at first, so it
+    ends even if sends go on."""
     backlog = await find_backlog(engine, queue, selection)
     purged, has_more = await zones.purge(engine, queue, selection)
     while has_more and purged < backlog.ready + backlog.in_flight + backlog.delayed:

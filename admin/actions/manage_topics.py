@@ -32,7 +32,7 @@ _FILTER = ("FilterPolicy", "FilterPolicyScope")
 
 
 async def create(context: RequestContext, form: Form) -> ActionResult:
-    """In the account being viewed; an existing topic of that name is an error."""
+    """Creates a topic in the account being viewed; an existing topic of that name is an error."""
     name, engine = form.word("name"), context.console.engine
     if form.is_on("is_fifo") and not name.endswith(FIFO_SUFFIX):
         name += FIFO_SUFFIX
@@ -48,8 +48,8 @@ async def create(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def delete(context: RequestContext, form: Form) -> ActionResult:
-    """After its name was typed, and the time in which it can be undone; with the user's permissions at that time, and
-    not a new topic of the same name."""
+    """Deletes the topic after the undo delay, if the user has typed its name. It uses the user's permissions at that
+    time, and spares a new topic of the same name."""
     topic = (await find_topic(context, "DeleteTopic")).topic
     if form.word("typed") != topic.name:
         raise BadInput(f"Nothing was done: type {topic.name!r} to continue.")
@@ -69,8 +69,8 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
-    """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error, unless
-    `is_allowing` asks to let the topic into the policies of its queues."""
+    """Subscribes a queue or a webhook to the topic. The field `queue` may have a webhook's URL. A subscriber that is
+    subscribed already is an error, unless `is_allowing` asks to let the topic into the policies of its queues."""
     topic, engine = (await find_topic(context)).topic, context.console.engine
     _check_json(form)
     attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
@@ -117,7 +117,7 @@ async def ask_again(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_filter(context: RequestContext, form: Form) -> ActionResult:
-    """Of the subscription `id`, and a webhook's delivery policy; saves only the fields that were edited."""
+    """Saves the edits to the filter of the subscription `id`, and to a webhook's delivery policy."""
     topic, subscription = await _find_subscription(context, "SetSubscriptionAttributes")
     _authorize_queues(context, topic, "SetSubscriptionAttributes", subscription)
     _check_json(form)
@@ -140,7 +140,8 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def redrive(context: RequestContext, form: Form) -> ActionResult:
-    """Sends the kept copies of the subscription `id` again, or with `source=dead-letters` those."""
+    """Sends the kept copies of the subscription `id` again, or its dead letters if the URL has
+    `source=dead-letters`."""
     topic, subscription = await _find_subscription(context, "GetSubscriptionAttributes")
     recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
     if subscription.is_pending:
@@ -173,7 +174,7 @@ async def _find_subscription(context: RequestContext, *permissions: str) -> tupl
 
 
 def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[str, str]:
-    """Its endpoint and protocol."""
+    """Returns the endpoint and the protocol of the subscriber that the user entered."""
     scheme, separator, _ = text.partition("://")
     if is_masked(text):
         raise BadInput("Type the URL's password in place of the asterisks.")
@@ -194,7 +195,7 @@ def _check_json(form: Form) -> None:
 
 
 def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
-    """From an ARN, or the name of a queue in the topic's account. The queue need not exist."""
+    """Builds a queue's ARN from an ARN, or the name of a queue in the topic's account. The queue need not exist."""
     if text.startswith("arn:"):
         return text
     queue = context.console.engine.registry.get(QueueName(topic.account, text))
@@ -202,7 +203,8 @@ def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
 
 
 def _authorize_queues(context: RequestContext, topic: Topic, action: str, subscription: Subscription) -> None:
-    """As the API does; and in open mode too, only queues of accounts that the viewer sees."""
+    """Authorizes the action on the subscription's queues as the API does. Even in open mode, the viewer must see their
+    accounts."""
     for arn in subscription.queue_arns:
         authorize_endpoint(Mode(context.console.about.mode), build_caller(context, topic), action, arn)
         name = name_of_arn(arn)

@@ -16,7 +16,7 @@ _ROLES = tuple(role.value for role in Role)
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Creates the user that the form describes. Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
     account = form.word("account", context.viewer.account)
     if not may_own(context.viewer, account):
         raise BadInput("Account: enter the twelve digits of an account that you may manage.")
@@ -30,7 +30,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_password(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Sets or removes the user's password. Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     password = form.text("password")
     if not password and not form.is_on("none"):
@@ -43,7 +43,8 @@ async def set_password(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_role(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Gives the user the chosen role, if that field was edited. Raises BadInput, IdentityError, StoreUnavailable,
+    OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     role = Role(form.chosen("role", "Role", _ROLES))
     if read_edit(form, "role", person.user.role.value, "this user") is None:
@@ -54,7 +55,8 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_policy(context: RequestContext, form: Form) -> ActionResult:
-    """The document, with the short forms added. Raises BadInput, and what `Accounts.set_policy` raises."""
+    """Sets the user's policy to the document, with the short forms added. Raises BadInput, and what
+    `Accounts.set_policy` raises."""
     user = (await find_user(context, context.parts["user"])).user
     names = {name: form.text(name).replace(",", " ").split() for name in SHORT_FORMS}
     document = form.word("policy")
@@ -71,7 +73,7 @@ async def set_policy(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
-    """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
+    """Enables or disables the user. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     is_enabled = form.is_on("enabled")
     accounts = await context.console.accounts.admit(context.viewer.account)
@@ -93,7 +95,8 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
 
 
 def _check_first(context: RequestContext, role: Role, account: str, password: str) -> None:
-    """The first password restricts the console to users with a password, so it must be an administrator's."""
+    """Refuses a first password that would leave nobody to manage users. The first password restricts the console to
+    users with a password, so it must be an administrator's."""
     home = context.console.about.home
     if password and not context.is_locked and (role is not Role.ADMINISTRATOR or account != home):
         raise BadInput(

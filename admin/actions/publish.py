@@ -20,6 +20,7 @@ from ..views.topics import show_publish
 
 
 async def act(context: RequestContext, form: Form) -> web.StreamResponse:
+    """Publishes the form's message, and shows what became of its copies."""
     compiled = await find_topic(context, "Publish", *READING)
     origin = Origin(Mode(context.console.about.mode), context.endpoint)
     (published,) = await publish(context.console.engine, compiled, [_read(form)], origin)
@@ -28,7 +29,8 @@ async def act(context: RequestContext, form: Form) -> web.StreamResponse:
 
 
 async def match(context: RequestContext, form: Form) -> web.StreamResponse:
-    """Needs no group or deduplication id, since filters don't see them."""
+    """Shows the subscriptions that the message would reach, without publishing it. It needs no group or deduplication
+    id, since filters don't see them."""
     compiled = await find_topic(context, *READING)
     given = _read(form)
     if compiled.topic.is_fifo:

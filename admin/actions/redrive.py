@@ -42,7 +42,8 @@ BEHIND = "An earlier message of its group could not be sent."
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, AccessDenied, and what `move_tasks.start` raises."""
+    """Starts a move task for all dead letters, or a job for the chosen or matching ones. Raises BadInput, AccessDenied,
+    and what `move_tasks.start` raises."""
     which = form.chosen("which", "Which", tuple(_NEEDED), "chosen")
     queue, *_ = [context.queue(one) for one in _NEEDED[which]]
     rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
@@ -84,12 +85,12 @@ def _check_target(context: RequestContext, queue: Queue, arn: str) -> None:
 
 
 class _Redrive:
-    """The job: messages selected by ID, or all that match."""
+    """Redrives the messages that were chosen by ID, or all that match, as a console job."""
 
     def __init__(
         self, context: RequestContext, queue: Queue, target_arn: str, rate: int, needed: Sequence[str]
     ) -> None:
-        self._visit = context
+        self._context = context
         self._needed = needed
         self._engine: Engine = context.console.engine
         self._queue = queue
@@ -135,9 +136,9 @@ class _Redrive:
     async def _step(self, job: Job, letters: list[Peeked | None]) -> None:
         """Sends some messages concurrently, or in order for FIFO, then pauses for as long as the rate requires. Raises
         AccessDenied if the user who started the job has lost the permission."""
-        self._visit = await self._visit.reauthorize()
+        self._context = await self._context.reauthorize()
         for permission in self._needed:
-            self._visit.queue_named(self._queue.key, permission)
+            self._context.queue_named(self._queue.key, permission)
         if self._queue.settings.is_fifo:
             answers = [await self._send_back_in_turn(job, one) for one in letters]
         else:
@@ -156,7 +157,7 @@ class _Redrive:
             return None
 
     async def _send_back_in_turn(self, job: Job, letter: Peeked | None) -> str:
-        """As `_send_back`."""
+        """Redrives a FIFO message unless an earlier one of its group has failed. Returns the problem, or ""."""
         group = letter.message.group if letter is not None else None
         if letter is not None and group in self._stuck:
             return BEHIND
@@ -166,7 +167,7 @@ class _Redrive:
         return problem
 
     async def _send_back(self, job: Job, letter: Peeked | None) -> str:
-        """Why it failed, "" on success."""
+        """Resends the message and deletes the original. Returns why that failed, or "" on success."""
         if letter is None:
             return "The message was already gone."
         message = letter.message
@@ -191,4 +192,4 @@ class _Redrive:
         target = self._engine.registry.of_arn(arn)
         if target is None or target.key == self._queue.key:
             raise QueueDoesNotExist("The source queue is unknown or deleted. Name a queue to send to.")
-        return self._visit.queue_named(target.key, "SendMessage")
+        return self._context.queue_named(target.key, "SendMessage")

@@ -27,12 +27,12 @@ _PAST = {"purge": "purged", "delete": "deleted"}
 
 
 async def purge(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput."""
+    """Purges the chosen queues after the undo delay. Raises BadInput."""
     return await _each(context, form, "purge", "PurgeQueue", queues.purge)
 
 
 async def delete(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput."""
+    """Deletes the chosen queues after the undo delay. Raises BadInput."""
     return await _each(context, form, "delete", "DeleteQueue", queues.delete)
 
 
@@ -62,8 +62,8 @@ async def _each(context: RequestContext, form: Form, verb: str, permission: str,
 def _schedule(
     context: RequestContext, account: str, verb: str, chosen: Mapping[str, Queue], permission: str, do: Do, path: str
 ) -> ActionResult:
-    """After the time in which it can be undone; with the user's permissions at that time, and only these queues, not
-    new ones with the same names."""
+    """Schedules the purge or deletion for after the undo delay. It uses the user's permissions at that time, and spares
+    new queues of the same names."""
     names = list(chosen)
 
     async def work() -> Sequence[LogItem]:
@@ -89,14 +89,14 @@ def _schedule(
 
 
 def _named(names: Sequence[str]) -> str:
-    """For users who may want to cancel it: the names, or the first of many."""
+    """Joins the names for the undo notice, or the first few if there are many."""
     shown = names[:NAMED_MAX] if len(names) > NAMED_MAX else names[:-1]
     rest = counted(len(names) - NAMED_MAX, "more queue") if len(names) > NAMED_MAX else names[-1]
     return f"{', '.join(shown)} and {rest}" if shown else rest
 
 
 async def _all(account: str, names: Sequence[str], one: Callable[[str], Awaitable[None]]) -> list[LogItem]:
-    """The result for each queue: done, or why not."""
+    """Runs `one` for each queue concurrently, and returns each outcome as a line for the change log."""
 
     async def attempt(name: str) -> LogItem:
         error = ""
@@ -110,7 +110,7 @@ async def _all(account: str, names: Sequence[str], one: Callable[[str], Awaitabl
 
 
 def _summarize(verb: str, log_items: Sequence[LogItem]) -> str:
-    """The result in words, for the page."""
+    """Describes the result in words, for the page."""
     past = _PAST[verb]
     done = [line.target.partition("/")[2] for line in log_items if not line.error]
     failed = [f"{line.target.partition('/')[2]}: {line.error}" for line in log_items if line.error]

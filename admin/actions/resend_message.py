@@ -13,7 +13,8 @@ from ..forms.parse import BadInput, Form
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, ResourceNotFound when the original no longer exists, and what `resend` raises."""
+    """Sends the edited message to the chosen queue, and deletes the original if the form says so. Raises BadInput,
+    ResourceNotFound when the original no longer exists, and what `resend` raises."""
     source = context.queue("ResendMessage")
     name = form.word("target") or source.name
     if not limits.QUEUE_NAME.fullmatch(name):

@@ -24,7 +24,8 @@ _PAST = {
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, AccessDenied, and what `chosen.change` raises."""
+    """Deletes the chosen messages after the undo delay, or changes when they are visible. Raises BadInput,
+    AccessDenied, and what `by_id.change` raises."""
     what = Change(form.chosen("do", "What to do", tuple(Change)))
     queue = context.queue(PERMISSION_OF[what])
     wanted = list(dict.fromkeys(form.all("chosen")))
@@ -55,7 +56,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
 
 
 def _lines(queue: Queue, what: str, message_ids: Sequence[str]) -> list[LogItem]:
-    """All IDs for the change log, as many per line as fit."""
+    """Lists all IDs for the change log, as many per line as fit."""
     return [
         LogItem(
             queue.arn, f"{what} ({place + 1:,} to {place + len(some):,} of {len(message_ids):,}): {', '.join(some)}"

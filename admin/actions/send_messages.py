@@ -17,7 +17,7 @@ from ..render.formats import counted
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput, PartlySent, and what `send` raises."""
+    """Sends the form's message, or one for each of its lines. Raises BadInput, PartlySent, and what `send` raises."""
     queue = context.queue("SendMessage")
     if form.word("lines"):
         return await _many(context, form, queue)
@@ -47,7 +47,8 @@ async def _many(context: RequestContext, form: Form, queue: Queue) -> ActionResu
 
 
 async def _send(context: RequestContext, queue: Queue, batch: list[MessageInput]) -> Sequence[Sent | CqsError]:
-    """An error stands for a message that was not sent, or whose outcome is unknown."""
+    """Sends the batch, and returns a result for each message. An error stands for a message that was not sent, or whose
+    outcome is unknown."""
     try:
         return await send_batch(context.console.engine, queue, batch, context.viewer.caller(queue.account).sender_id)
     except CqsError as error:

@@ -12,7 +12,7 @@ from ..views.moves import get_job
 
 
 async def task(context: RequestContext, form: Form) -> ActionResult:
-    """Raises ResourceNotFound when there is none, or it has ended."""
+    """Cancels the move task that the form names. Raises ResourceNotFound when there is none, or it has ended."""
     handle = form.text("handle")
     engine = context.console.engine
     found = engine.moves.get(handle)
@@ -25,7 +25,7 @@ async def task(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def job(context: RequestContext, form: Form) -> ActionResult:
-    """Raises ResourceNotFound."""
+    """Stops the console job that the path names. Raises ResourceNotFound."""
     found = get_job(context)
     context.console.jobs.stop(found)
     return ActionResult("Stopping.", context.links.to(f"/moves/job/{found.number}"), target=found.title)

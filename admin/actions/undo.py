@@ -40,7 +40,8 @@ class _Undoable(msgspec.Struct, frozen=True):
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Raises BadInput when it is too late, AccessDenied, and what `reversal.put_back` raises."""
+    """Cancels a pending change, or restores a queue's settings. Raises BadInput when it is too late, AccessDenied, and
+    what `reversal.put_back` raises."""
     number = context.path_number("number")
     pending = context.console.pending_changes.get(number)
     if pending is not None:
@@ -63,8 +64,9 @@ def schedule(
     work: Callable[[], Awaitable[Sequence[LogItem]]],
     summarize: Callable[[Sequence[LogItem]], str],
 ) -> list[LogItem]:
-    """Runs the work after the wait; logs its result, and shows `summarize` of it on the pages if a part failed. `text`
-    says what will be done, `targets` to what, one line each. Returns the lines to log now. Raises TooMuchPending."""
+    """Runs the work after the undo delay, logs its result, and shows `summarize` of it on the pages if a part failed.
+    `text` says what will be done, `targets` to what, one line each. Returns the lines to log now. Raises
+    TooManyPendingChanges."""
 
     async def do() -> str:
         log_items: Sequence[LogItem] = [one._replace(error=_INTERNAL_ERROR) for one in targets]
@@ -134,15 +136,16 @@ def _check(context: RequestContext, undoable: _Undoable) -> None:
 
 
 async def _undo_in_other_worker(context: RequestContext, number: str) -> tuple[_Undoable, str]:
-    """What another worker kept, and the result of undoing it, "" = nothing. No other worker uses the same number."""
-    fellows = context.console.engine.workers
+    """Undoes a change that another worker holds. Returns the change and the text of the result, which is "" if nothing
+    was undone. No other worker uses the same number."""
+    workers = context.console.engine.workers
     found = [
         msgspec.json.decode(undoable, type=_Undoable)
-        for undoable in (await fellows.ask(_PENDING, number)).values()
+        for undoable in (await workers.ask(_PENDING, number)).values()
         if undoable
     ]
     if not found:
         return _Undoable(), ""
     for undoable in found:
         _check(context, undoable)
-    return found[0], "".join(text.decode() for text in (await fellows.ask(_UNDO, number)).values())
+    return found[0], "".join(text.decode() for text in (await workers.ask(_UNDO, number)).values())

@@ -25,19 +25,19 @@ _HIDDEN = ("shown", "version")
 
 
 def write_shown(values: Mapping[str, str], version: int | None = None) -> dict[str, str]:
-    """The hidden fields of a form with these values, which must be texts that a browser returns as they are. An older
-    node reads only the queue's `version`."""
+    """Returns the hidden fields of a form with these values, which must be texts that a browser returns as they are. An
+    older node reads only the queue's `version`."""
     return {"shown": json.dumps(dict(values))} | ({} if version is None else {"version": str(version)})
 
 
 def keep_shown(form: Form) -> dict[str, str]:
-    """The hidden fields for showing a refused form again."""
+    """Returns the hidden fields for showing a refused form again."""
     return {name: form.text(name) for name in _HIDDEN if form.has(name)}
 
 
 def read_shown(form: Form, now: Mapping[str, str], queue: Queue | None = None) -> dict[str, str]:
-    """The values that the form showed, for the fields of `now`. A form that does not say is taken to have shown the
-    present ones, unless it names another version of the queue. Raises BadInput, ServiceUnavailable."""
+    """Returns the values that the form showed, for the fields of `now`. A form that does not say is taken to have shown
+    the present ones, unless it names another version of the queue. Raises BadInput, ServiceUnavailable."""
     if queue is not None and form.has("version") and not form.has("shown"):
         check_version(queue, form.number("version", "The page's version", 0, 1 << 40))
     try:
@@ -48,8 +48,8 @@ def read_shown(form: Form, now: Mapping[str, str], queue: Queue | None = None) -
 
 
 def find_edits(shown: Mapping[str, str], entered: Mapping[str, str], now: Mapping[str, str], what: str) -> list[str]:
-    """The names whose values are to be saved, or removed if they were not entered. Raises BadInput, which calls the
-    whole `what`, if somebody else has changed one of them too."""
+    """Returns the names whose values are to be saved, or removed if they were not entered. Raises BadInput, which calls
+    the whole `what`, if somebody else has changed one of them too."""
     edited = [name for name in {**shown, **entered} if entered.get(name) not in (shown.get(name), now.get(name))]
     if any(now.get(name) != shown.get(name) for name in edited):
         raise BadInput(
@@ -60,7 +60,7 @@ def find_edits(shown: Mapping[str, str], entered: Mapping[str, str], now: Mappin
 
 
 def read_edit(form: Form, name: str, now: str, what: str, queue: Queue | None = None) -> str | None:
-    """The new value of a form with one field; None = there is nothing to save. Raises as `read_shown` and
+    """Returns the new value of a form with one field, or None if there is nothing to save. Raises as `read_shown` and
     `find_edits`."""
     entered = form.word(name)
     return entered if find_edits(read_shown(form, {name: now}, queue), {name: entered}, {name: now}, what) else None

@@ -22,7 +22,8 @@ _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 
 
 class MessageFilter(Filter, frozen=True, kw_only=True):
-    """A `Filter` of the service, plus the conditions that only the console has. Times in ms; None = any."""
+    """Extends the service's `Filter` by the console's search box, JSON path and send times. A condition that is None
+    matches every message."""
 
     search: str | None = None
     """What the search box holds: a part of the body, an ID, or `name=value` of an attribute or a JSON path."""
@@ -32,12 +33,13 @@ class MessageFilter(Filter, frozen=True, kw_only=True):
     until_ms: int | None = None
 
     def admits(self, entry: Entry) -> bool:
-        """The conditions that can be checked without the content."""
+        """Checks the conditions that can be checked without the content."""
         is_late = self.since_ms is None or entry.sent_ms >= self.since_ms
         return is_late and (self.until_ms is None or entry.sent_ms <= self.until_ms) and super().admits(entry)
 
     def matches(self, message: Message) -> bool:
-        """The JSON path may match a topic's envelope or the message in it."""
+        """Returns whether the message's content meets the conditions. The JSON path may match a topic's envelope or the
+        message in it."""
         if not super().matches(message) or (self.search is not None and not _is_found(message, self.search)):
             return False
         if self.json_path is None or self._has(message.body):
@@ -64,7 +66,7 @@ def _is_found(message: Message, search: str) -> bool:
 
 
 def read_filter(context: RequestContext) -> MessageFilter:
-    """The filter in the URL."""
+    """Returns the filter in the URL."""
     attribute, has_value, value = context.query("attribute").strip().partition("=")
     path, has_json_value, json_value = context.query("json").strip().partition("=")
     tenant = context.query("tenant").strip()
@@ -87,7 +89,8 @@ def is_filtering(context: RequestContext) -> bool:
 
 
 def at_path(body: str, path: str) -> tuple[object] | None:
-    """The value at `a.b[0].c` in a JSON body; None if there is none, or if the body is not JSON."""
+    """Returns the value at a path such as `a.b[0].c` in a JSON body, in a tuple of one. Returns None if there is none,
+    or if the body is not JSON."""
     try:
         value: object = msgspec.json.decode(body)
     except (ValueError, RecursionError):
@@ -107,7 +110,7 @@ def _as_text(value: object) -> str:
 
 
 def _moment(text: str) -> int | None:
-    """Milliseconds of "2026-01-31T12:00" (UTC); None if it is not a time."""
+    """Parses a time such as "2026-01-31T12:00", by default in UTC, into ms. Returns None if it is not a time."""
     try:
         moment = datetime.fromisoformat(text.strip().removesuffix("Z"))
     except ValueError:

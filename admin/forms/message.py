@@ -45,7 +45,8 @@ _LINE_END = re.compile(r"\r\n?|\n")
 
 
 class PartlySent(CqsError):
-    """Some of the lines were sent. `rest` are those that were not sent, or whose outcome is unknown."""
+    """Raised when only some of the lines were sent. `rest` are those that were not sent, or whose outcome is
+    unknown."""
 
     def __init__(self, sent: int, rest: Sequence[str], why: CqsError) -> None:
         were = plural(sent, "was", "were")
@@ -54,7 +55,7 @@ class PartlySent(CqsError):
 
 
 def read_draft(form: Form, settings: Settings) -> MessageInput:
-    """The message of the form. Raises BadInput, and what the API would raise for it."""
+    """Reads and validates the message of the form. Raises BadInput, and what the API would raise for it."""
     delay = form.word("delay")
     draft = MessageInput(
         body=form.text("body"),
@@ -69,7 +70,8 @@ def read_draft(form: Form, settings: Settings) -> MessageInput:
 
 
 def read_attributes(form: Form) -> tuple[Attribute, ...]:
-    """Rows of name, type and value; rows without a name are skipped. Raises BadInput, InvalidParameterValue."""
+    """Reads the attributes from the form's rows of name, type and value; rows without a name are skipped. Raises
+    BadInput, InvalidParameterValue."""
     names, kinds, values = form.all("attribute_name"), form.all("attribute_type"), form.all("attribute_value")
     if not len(names) == len(kinds) == len(values):
         raise BadInput("Attributes: each needs a name, a type and a value.")
@@ -81,7 +83,7 @@ def read_attributes(form: Form) -> tuple[Attribute, ...]:
 
 
 def write_attributes(message: Message | None) -> list[tuple[str, str, str]]:
-    """The rows of a form: the message's own, and some empty ones."""
+    """Returns the form's rows of attributes: the message's own, and some empty ones."""
     rows = (
         [(one.name, one.data_type, attribute_text(one)) for one in remove_failure(message.attributes)]
         if message
@@ -91,14 +93,14 @@ def write_attributes(message: Message | None) -> list[tuple[str, str, str]]:
 
 
 def typed_attributes(form: Form) -> list[tuple[str, str, str]]:
-    """The rows as entered."""
+    """Returns the rows of attributes as they were entered."""
     columns = (form.all("attribute_name"), form.all("attribute_type"), form.all("attribute_value"))
     return list(zip(*columns, strict=False)) or write_attributes(None)
 
 
 def read_many(form: Form, settings: Settings) -> list[Line]:
-    """One message per line, in the chosen format. Raises BadInput, InvalidParameterValue, UnreadableText, which name
-    the line."""
+    """Reads one message per line, in the chosen format. Raises BadInput, InvalidParameterValue, UnreadableText, which
+    name the line."""
     line_format = LineFormat(form.chosen("format", "Each line is", tuple(LineFormat), LineFormat.TEXT))
     texts = read_lines(BytesIO(form.text("lines").encode()), "The lines")
     lines = list(islice(parse_lines(texts, line_format), LINES_MAX + 1))
@@ -113,7 +115,7 @@ def read_many(form: Form, settings: Settings) -> list[Line]:
 
 
 def restore_unedited(draft: MessageInput, original: Message) -> MessageInput:
-    """The draft with what the form lost of the original: line endings, and spaces after an attribute's type."""
+    """Returns the draft with what the form lost of the original: line endings, and spaces after an attribute's type."""
     attributes = tuple(_restore_attribute(one, original.attributes) for one in draft.attributes)
     return msgspec.structs.replace(draft, body=_restore_line_ends(draft.body, original.body), attributes=attributes)
 
@@ -130,7 +132,8 @@ def _restore_line_ends(typed: str, original: str) -> str:
 
 
 def _restore_attribute(typed: Attribute, originals: Sequence[Attribute]) -> Attribute:
-    """Its original has the same name or, if it was renamed, the same value."""
+    """Gives an attribute back what the form lost of it. Its original has the same name or, if it was renamed, the same
+    value."""
     text = attribute_text(typed)
     same_name = (one for one in originals if one.name == typed.name)
     same_value = (one for one in originals if _LINE_END.sub("\n", attribute_text(one)) == text)

@@ -21,11 +21,11 @@ _DIGITS_MAX = 15
 
 
 class BadInput(CqsError):
-    """A form's value is invalid. The text says which and why."""
+    """Raised when a form's value is invalid. The text says which and why."""
 
 
 class TooLarge(CqsError):
-    """The form has more bytes or fields than this page accepts."""
+    """Raised when the form has more bytes or fields than this page accepts."""
 
     @classmethod
     def than(cls, bytes_max: int) -> TooLarge:
@@ -33,33 +33,33 @@ class TooLarge(CqsError):
 
 
 class Form:
-    """Fields of a form, in order; a name may occur several times."""
+    """Holds the fields of a form, in order; a name may occur several times."""
 
     def __init__(self, pairs: list[tuple[str, str]]) -> None:
         self._pairs = pairs
         self._last = dict(pairs)
 
     def text(self, name: str, default: str = "") -> str:
-        """As entered, with line ends as "\\n" only (browsers send both characters)."""
+        """Returns the field's value as entered, with line ends as "\\n" only (browsers send both characters)."""
         return self._last.get(name, default).replace("\r\n", "\n")
 
     def word(self, name: str, default: str = "") -> str:
-        """Without surrounding spaces."""
+        """Returns the field's value without surrounding spaces."""
         return self.text(name, default).strip()
 
     def all(self, name: str) -> list[str]:
-        """Every value of that name, as `text` returns it."""
+        """Returns every value of that name, as `text` returns it."""
         return [value.replace("\r\n", "\n") for key, value in self._pairs if key == name]
 
     def has(self, name: str) -> bool:
         return name in self._last
 
     def is_on(self, name: str) -> bool:
-        """Whether a checkbox is ticked."""
+        """Returns whether a checkbox is ticked."""
         return self._last.get(name, "") not in ("", "0", "false", "off")
 
     def number(self, name: str, label: str, low: int, high: int, default: int | None = None, *, unit: str = "") -> int:
-        """A whole number in a range. Raises BadInput."""
+        """Reads the field as a whole number in a range. Raises BadInput."""
         text = self.word(name)
         if not text and default is not None:
             return default
@@ -69,7 +69,7 @@ class Form:
         return int(digits)
 
     def chosen(self, name: str, label: str, choices: tuple[str, ...], default: str = "") -> str:
-        """One of the choices. Raises BadInput."""
+        """Reads the field as one of the choices. Raises BadInput."""
         text = self.word(name, default)
         if text not in choices:
             raise BadInput(f"{label}: it must be one of {', '.join(choices)}.")
@@ -77,14 +77,14 @@ class Form:
 
 
 class Upload(Protocol):
-    """The body of a form being received. It counts against the server's memory budget until `release`."""
+    """Reads the body of a form as it arrives. It counts against the server's memory budget until `release`."""
 
     async def read(self) -> bytes:
-        """All of it; call it once. Raises TooLarge, BadInput for a body that is cut off or sent too slowly, and
-        ServiceUnavailable when the budget is exhausted."""
+        """Reads the whole body. Call it only once. Raises TooLarge, BadInput for a body that is cut off or sent too
+        slowly, and ServiceUnavailable when the budget is exhausted."""
 
     def release(self) -> None:
-        """Idempotent."""
+        """Returns the body's memory to the budget. Idempotent."""
 
 
 Receive = Callable[[web.BaseRequest, int], Upload]
@@ -92,7 +92,7 @@ Receive = Callable[[web.BaseRequest, int], Upload]
 
 
 async def read_form(request: web.BaseRequest, upload: Upload, bytes_max: int) -> Form:
-    """The parsed form. Raises TooLarge, BadInput, ServiceUnavailable."""
+    """Reads and parses the request's form. Raises TooLarge, BadInput, ServiceUnavailable."""
     if request.content_type != "application/x-www-form-urlencoded":
         raise BadInput("This request is not a form. Send it as application/x-www-form-urlencoded.")
     if (request.content_length or 0) > bytes_max:
@@ -101,7 +101,7 @@ async def read_form(request: web.BaseRequest, upload: Upload, bytes_max: int) ->
 
 
 def parse_form(body: bytes) -> Form:
-    """Raises TooLarge for too many fields, BadInput for invalid UTF-8."""
+    """Parses a URL-encoded body. Raises TooLarge for too many fields, BadInput for invalid UTF-8."""
     if body.count(b"&") >= FIELDS_MAX:
         raise TooLarge(f"A form has at most {FIELDS_MAX:,} fields.")
     try:

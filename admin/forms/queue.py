@@ -49,7 +49,7 @@ def write_hint(one: QueueAttribute) -> str:
 
 
 def write_settings(settings: Settings, owner: Queue | None = None) -> dict[str, str]:
-    """What the form shows for these settings, by field name."""
+    """Returns what the form shows for these settings, by field name."""
     values = {one.field: _written(one, settings) for one in (*PLAIN, BY_FIELD["is_fifo"], BY_FIELD["kms_reuse_s"])}
     encryption = "kms" if settings.kms_key_id else "managed" if settings.is_sse_managed else "none"
     return (
@@ -63,7 +63,7 @@ def write_settings(settings: Settings, owner: Queue | None = None) -> dict[str, 
 def read_settings(
     form: Form, owner: QueueName, region: str, *, is_fifo: bool, only: Collection[str] | None = None
 ) -> dict[str, object]:
-    """The fields of Settings that the form sets, or that depend on its fields named in `only`. Raises BadInput,
+    """Returns the fields of Settings that the form sets, or that depend on its fields named in `only`. Raises BadInput,
     InvalidAttributeValue (the policy)."""
 
     def is_read(*names: str) -> bool:
@@ -84,20 +84,20 @@ def read_settings(
 
 
 def write_editable(queue: Queue) -> dict[str, str]:
-    """What the settings page of a queue shows, by field name."""
+    """Returns what the settings page of a queue shows, by field name."""
     values = write_settings(queue.settings, queue) | {"tags": write_tags(queue.tags)}
     return {name: value for name, value in values.items() if name not in ("is_fifo", "policy")}
 
 
 def write_redrive(redrive: Redrive | None, owner: Queue | None) -> dict[str, str]:
-    """The fields `dead_letter` (a name) and `receive_count_max`."""
+    """Returns the fields `dead_letter` (a name) and `receive_count_max`."""
     name = _write_arn(redrive.target_arn, owner) if redrive is not None else ""
     count = redrive.receive_count_max if redrive is not None else limits.REDRIVE_COUNT_DEFAULT
     return {"dead_letter": name, "receive_count_max": str(count)}
 
 
 def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
-    """None when no queue is named. Raises BadInput."""
+    """Reads the redrive policy, or returns none when no queue is named. Raises BadInput."""
     name = form.word("dead_letter")
     if not name:
         return None
@@ -107,7 +107,7 @@ def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
 
 
 def write_allow(allow: RedriveAllow | None, owner: Queue | None) -> dict[str, str]:
-    """The fields `redrive_allow` and `allowed_sources` (names, one per line)."""
+    """Returns the fields `redrive_allow` and `allowed_sources` (names, one per line)."""
     names = [_write_arn(arn, owner) for arn in allow.source_arns] if allow is not None else []
     return {
         "redrive_allow": allow.permission.value if allow is not None else "",
@@ -116,7 +116,7 @@ def write_allow(allow: RedriveAllow | None, owner: Queue | None) -> dict[str, st
 
 
 def read_allow(form: Form, owner: QueueName, region: str) -> RedriveAllow | None:
-    """None when it is not set. Raises BadInput."""
+    """Reads the redrive allow policy, or returns none when it is not set. Raises BadInput."""
     choice = form.chosen("redrive_allow", "Queues that may use it", tuple(key for key, _ in PERMISSIONS))
     if not choice:
         return None
@@ -130,7 +130,7 @@ def read_allow(form: Form, owner: QueueName, region: str) -> RedriveAllow | None
 
 
 def to_arn(name: str, owner: QueueName, region: str) -> str:
-    """The ARN of a queue in the owner's account; an ARN is returned unchanged. Raises BadInput."""
+    """Returns the ARN of a queue in the owner's account; an ARN is returned unchanged. Raises BadInput."""
     if name.startswith("arn:"):
         return name
     if not limits.QUEUE_NAME.fullmatch(name):
@@ -139,19 +139,19 @@ def to_arn(name: str, owner: QueueName, region: str) -> str:
 
 
 def _write_arn(arn: str, owner: Queue | None) -> str:
-    """The queue's name if `to_arn` makes this ARN of it again, else the ARN."""
+    """Returns the queue's name if `to_arn` makes this ARN of it again, else the ARN."""
     name = arn.rpartition(":")[2]
     is_own = owner is not None and limits.QUEUE_NAME.fullmatch(name) and to_arn(name, owner.key, owner.region) == arn
     return name if is_own else arn
 
 
 def only_changes(settings: Settings, wanted: dict[str, object]) -> dict[str, object]:
-    """Without the values that are already set."""
+    """Returns `wanted` without the values that are already set."""
     return {field: value for field, value in wanted.items() if getattr(settings, field) != value}
 
 
 def read_tags(text: str) -> dict[str, str]:
-    """One `key = value` per line; either may be a JSON string. Raises BadInput."""
+    """Parses tags, one `key = value` per line; either may be a JSON string. Raises BadInput."""
     tags: dict[str, str] = {}
     lines = [line.strip() for line in text.split("\n") if line.strip()]
     if len(lines) > TAG_LINES_MAX:
@@ -165,7 +165,7 @@ def read_tags(text: str) -> dict[str, str]:
 
 
 def write_tags(tags: dict[str, str]) -> str:
-    """A text from which `read_tags` reads exactly these tags, also after a browser has had it."""
+    """Returns a text from which `read_tags` reads exactly these tags, also after a browser has had it."""
     return "\n".join(f"{_quote(key, is_forced='=' in key)} = {_quote(value)}" for key, value in sorted(tags.items()))
 
 
@@ -180,7 +180,7 @@ def _unquote(text: str) -> str:
 
 
 def read_duration(text: str, label: str, low_s: int, high_s: int) -> int:
-    """Milliseconds. Raises BadInput."""
+    """Parses a duration such as "15 m" into milliseconds, and checks its range. Raises BadInput."""
     time_ms: int | None = duration(low_s, high_s).read(convert_number(text.strip(), SECONDS))
     if time_ms is None:
         raise BadInput(f"{label}: {_shown(low_s)} to {_shown(high_s)} is needed, such as 90, 90 s, 15 m, 12 h or 4 d.")
@@ -188,7 +188,7 @@ def read_duration(text: str, label: str, low_s: int, high_s: int) -> int:
 
 
 def may_own(viewer: Viewer, account: str) -> bool:
-    """Whether queues can be created in that account."""
+    """Returns whether queues can be created in that account."""
     return viewer.sees(account) and len(account) == 12 and account.isascii() and account.isdigit()
 
 

@@ -22,7 +22,7 @@ _RANGES = {"weight": (1, WEIGHT_MAX), "concurrency": (0, QUOTA_MAX), "rate": (0,
 
 
 def read_tenant(context: RequestContext) -> str:
-    """The tenant in the URL. Raises ResourceNotFound if no tenant can have that name."""
+    """Returns the tenant in the URL. Raises ResourceNotFound if no tenant can have that name."""
     tenant = _read_name(context, "tenant")
     if tenant_of(tenant) != tenant:
         raise ResourceNotFound("There is no such tenant: a tenant's name has no slash.")
@@ -30,20 +30,20 @@ def read_tenant(context: RequestContext) -> str:
 
 
 def read_selection(context: RequestContext) -> Selection:
-    """The zone in the URL if its `kind` is "zone", else the tenant. Raises ResourceNotFound."""
+    """Returns the zone in the URL if its `kind` is "zone", else the tenant. Raises ResourceNotFound."""
     if context.query("kind") == "zone":
         return Selection(zone=_read_name(context, "zone"))
     return Selection(tenant=read_tenant(context))
 
 
 def write_limits(pool: Pool, tenant: str) -> dict[str, str]:
-    """What the form shows, by field name; "" = the pool's default applies."""
+    """Returns the tenant's own limits by field name, with "" where the pool's default applies."""
     own = pool.tenants.get(tenant, TenantLimits())
     return {field: "" if (value := getattr(own, field)) is None else str(value) for field in _RANGES}
 
 
 def read_limits(form: Form, fields: Iterable[str]) -> dict[str, int | None]:
-    """These fields of TenantLimits; None = left empty. Raises BadInput."""
+    """Reads these fields of TenantLimits, with None for one that was left empty. Raises BadInput."""
     return {
         field: form.number(field, field.capitalize(), *_RANGES[field]) if form.word(field) else None for field in fields
     }

@@ -39,7 +39,8 @@ DANGER, WARNING, NOTICE = 0, 1, 2
 
 
 class Alarm(msgspec.Struct, frozen=True, order=True):
-    """`weight` orders alarms of the same level; it is negative, so the largest comes first."""
+    """Describes a problem that a page warns of, with a link to where it can be solved. `weight` orders alarms of the
+    same level; it is negative, so the largest comes first."""
 
     level: int
     weight: float
@@ -53,9 +54,9 @@ class Alarm(msgspec.Struct, frozen=True, order=True):
 
 
 def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alarm]) -> list[Alarm]:
-    """The alarms of the account being viewed, and of the server. `problem`: the result of the health check, "" =
-    healthy. The server's alarms name its hosts and count everybody's calls, so other accounts learn only that there is
-    a severe one."""
+    """Returns the alarms of the account being viewed, and of the server. `problem`: the result of the health check, ""
+    = healthy. The server's alarms name its hosts and count everybody's calls, so other accounts learn only that there
+    is a severe one."""
     found = [*_server_alarms(context, problem), *of_cluster]
     if not context.is_server_account:
         is_severe = any(alarm.level == DANGER for alarm in found)
@@ -89,7 +90,7 @@ async def find_audit_alarms(context: RequestContext) -> list[Alarm]:
 
 
 def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
-    """The alarms of one queue's messages, for its own page."""
+    """Returns the alarms of one queue's messages, for its own page."""
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
     found += _pauses(context, [queue])
@@ -124,7 +125,7 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
 
 
 def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
-    """As this node has met them."""
+    """Yields an alarm for each queue that this node has seen stall, or lose messages to retention."""
     engine = context.console.engine
     here = "" if engine.cluster.is_standalone else " on this node"
     for name, stalled_s in engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()).items():
@@ -141,8 +142,8 @@ def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName],
 
 
 def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:
-    """Whether anything might be wrong with a queue. Called for each queue that holds messages, so it must cost next to
-    nothing."""
+    """Returns whether anything might be wrong with a queue. Called for each queue that holds messages, so it must cost
+    next to nothing."""
     counts = depth.counts
     age_ms = now_ms - counts.oldest_ms if counts.oldest_ms else 0
     return (
@@ -174,7 +175,7 @@ def _missing_dead_letter_queues(context: RequestContext) -> Iterator[Alarm]:
 
 
 def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode]) -> Iterator[Alarm]:
-    """Alarms of cache servers, hosts of the store and other nodes, as far as known without querying them."""
+    """Yields the alarms of cache servers, hosts of the store and other nodes, as far as known without querying them."""
     metrics, path = context.console.engine.metrics, context.links.to("/nodes")
     troubled = int(metrics.watched().get(CACHE_TROUBLE, 0))
     if troubled:
@@ -200,6 +201,7 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
 
 
 async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
+    """Returns an alarm for each subscription that can't deliver, or has kept copies."""
     found = []
     for topic, label, problem in await list_troubled(context):
         name, problem = cut(label, LABEL_MAX), problem.removesuffix(".")
@@ -210,8 +212,8 @@ async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
 
 
 async def find_shard_alarms(context: RequestContext) -> list[Alarm]:
-    """Alarms of queues whose load needs more shards or Redis servers. Only the server's own account can add servers, so
-    it alone is told, of all queues that the viewer may see."""
+    """Returns the alarms of queues whose load needs more shards or Redis servers. Only the server's own account can add
+    servers, so it alone is told, of all queues that the viewer may see."""
     engine, found = context.console.engine, []
     queues = [queue for queue in engine.registry.list_with_layout() if context.viewer.sees(queue.account)]
     scales = await shard_status.assess_all(engine, queues)
@@ -228,7 +230,7 @@ async def find_shard_alarms(context: RequestContext) -> list[Alarm]:
 
 
 def _host_alarms(hosts: Sequence[StoreHost], path: str) -> Iterator[Alarm]:
-    """One alarm for a data centre that is completely unreachable, else one per host."""
+    """Yields one alarm for a data centre that is completely unreachable, else one per host."""
     number_of = Counter(host.datacenter for host in hosts)
     lost = [host for host in hosts if host.is_up is False]
     lost_of = Counter(host.datacenter for host in lost)
@@ -269,7 +271,7 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
 
 
 def _failed_moves(context: RequestContext) -> Iterator[Alarm]:
-    """Alarms of queues whose latest move failed and which still hold messages."""
+    """Yields the alarms of queues whose latest move failed and which still hold messages."""
     engine = context.console.engine
     for task in engine.moves.newest():
         queue = engine.registry.get(task.source)
@@ -288,8 +290,8 @@ def _dead_letters(context: RequestContext, queue: Queue, counts: Counts, age_ms:
 
 
 def _is_read(context: RequestContext, queue: Queue) -> bool:
-    """Whether somebody received from it recently, or is waiting to. Unknown counts as read: with a shared cache, other
-    nodes may receive, and a new queue or server has not been watched for long enough."""
+    """Returns whether somebody received from it recently, or is waiting to. Unknown counts as read: with a shared
+    cache, other nodes may receive, and a new queue or server has not been watched for long enough."""
     if context.console.engine.metrics.build.cache not in ("", "memory"):
         return True
     if context.console.engine.waiters.count(queue.uid):
@@ -305,7 +307,7 @@ def _is_read(context: RequestContext, queue: Queue) -> bool:
 
 
 def _failures(ring: Ring, now_ms: int) -> tuple[float, float]:
-    """Failed calls and all calls in the last minute."""
+    """Counts failed calls and all calls in the last minute."""
     chart = ring.chart(60, now_ms // 1_000)
     calls, errors = (chart.fields.index(name) for name in ("calls", "errors"))
     total = sum(row[calls] or 0 for row in chart.rows)

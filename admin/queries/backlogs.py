@@ -14,8 +14,8 @@ RANKED_MAX = 20_000
 
 
 async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Backlog:
-    """Of the selection's zone, or else of its tenant; all zero if it has no messages. Raises what the lists of
-    `cqs.service.pools.zones` raise."""
+    """Returns the backlog of the selection's zone, or else of its tenant; all zero if it has no messages. Raises what
+    the lists of `cqs.service.pools.zones` raise."""
     name = name_of(selection)
     if selection.zone is not None:
         found, _ = await zones.list_zones(engine, queue, selection, None, 1)
@@ -25,13 +25,13 @@ async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Ba
 
 
 def name_of(selection: Selection) -> str:
-    """The name of the selection's zone, or else of its tenant."""
+    """Returns the name of the selection's zone, or else of its tenant."""
     return selection.zone or selection.tenant or ""
 
 
 async def rank_tenants(engine: Engine, queue: Queue, prefix: str) -> tuple[list[Backlog], bool]:
-    """The first RANKED_MAX tenants by name, sorted by their ready messages and then by their others, most first; and
-    whether there are more. Raises as `zones.list_tenants`."""
+    """Returns the first RANKED_MAX tenants by name, sorted by their ready messages and then by their others, most
+    first; and whether there are more. Raises as `zones.list_tenants`."""
     found: list[Backlog] = []
     has_more = True
     while has_more and len(found) < RANKED_MAX:

@@ -27,8 +27,8 @@ _NUMBER = re.compile(r"\b(?=[0-9a-fA-F-]*[0-9])[0-9a-fA-F-]+\b")
 
 
 class Kind(msgspec.Struct, frozen=True, order=True):
-    """What similar dead letters share: their source queue, the shape of their bodies, and the error that they report,
-    with "#" in place of numbers; "" = none. The shape of a job names its task, and its error is never empty."""
+    """Describes what similar dead letters share: their source queue, the shape of their bodies, and the error that they
+    report, with "#" in place of numbers; "" = none. The shape of a job names its task, and its error is never empty."""
 
     source: str
     shape: str
@@ -39,19 +39,20 @@ class Kind(msgspec.Struct, frozen=True, order=True):
         return self.shape.removeprefix(_TASK) if self.shape.startswith(_TASK) else ""
 
     def is_alike(self, source: str, shape: str, error: str) -> bool:
-        """Whether it matches the selection; "" = any."""
+        """Returns whether it matches the selection; "" = any."""
         pairs = ((source, self.source), (shape, self.shape), (error, self.error))
         return all(not wanted or wanted == own for wanted, own in pairs)
 
 
 class Group(msgspec.Struct, frozen=True):
-    """Similar dead letters, among those scanned."""
+    """Counts the scanned dead letters of one kind."""
 
     kind: Kind
     count: int
 
 
 def classify(message: Message) -> Kind:
+    """Returns the kind by which a dead letter is grouped with similar ones."""
     name = name_of_arn(message.source_arn) if message.source_arn else None
     source = name.name if name is not None else ""
     if task := read_task(message.body):
@@ -60,13 +61,13 @@ def classify(message: Message) -> Kind:
 
 
 def extract_error(message: Message) -> str:
-    """The error that the message itself reports, without the parts that differ between messages."""
+    """Returns the error that the message itself reports, without the parts that differ between messages."""
     line = " ".join(_reported_error(message)[:_COMPARED_MAX].split())
     return excerpt(_NUMBER.sub("#", line), _ERROR_MAX)
 
 
 def describe_shape(body: str) -> str:
-    """The members of a JSON object; otherwise the kind of text."""
+    """Describes a body by its keys if it is a JSON object, and otherwise by its format."""
     head = body.lstrip()[:1]
     if head in ("{", "["):
         try:
@@ -83,12 +84,12 @@ def describe_shape(body: str) -> str:
 
 
 def grouped(kinds: Iterable[Kind]) -> list[Group]:
-    """Largest first."""
+    """Counts the dead letters of each kind, the largest group first."""
     return [Group(kind, count) for kind, count in Counter(kinds).most_common()]
 
 
 def explain(message: Message) -> str:
-    """Why it is here, as far as known: the error that the message itself reports, else how often it was received."""
+    """Says why a message is a dead letter: by the error that it reports, or else by how often it was received."""
     reported = _reported_error(message)
     if reported:
         return excerpt(reported, _REASON_MAX)
@@ -101,7 +102,7 @@ def explain(message: Message) -> str:
 
 
 def arrived_ms(message: Message) -> int:
-    """When it arrived in this queue: its address was assigned then."""
+    """Returns when the message arrived in this queue, which is when its address was assigned."""
     return ids.ms_of(message.address)
 
 

@@ -15,7 +15,8 @@ WAIT_S = 1.0
 
 
 async def read_home_status(context: RequestContext, queue: Queue) -> HomeStatus | None:
-    """None = unknown at the moment, or the store has only one data centre (`Cluster.datacenter` is "" then)."""
+    """Reads which data centre is the queue's home. Returns None if that is unknown at the moment, or if the store has
+    only one (`Cluster.datacenter` is "" then)."""
     try:
         async with asyncio.timeout(WAIT_S):
             return await home_status.read_home_status(context.console.engine.cluster.homes, queue)

@@ -27,7 +27,7 @@ _SENT, _DELETED = QUEUE_SUMS.index("sent"), QUEUE_SUMS.index("deleted")
 
 
 class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """A filter and an order, from the URL."""
+    """Holds the filter and the order of the queue list."""
 
     text: str = ""
     kind: str = ""
@@ -67,13 +67,13 @@ COLUMNS_COOKIE = "cqs_columns"
 
 
 def read_columns(context: RequestContext) -> list[str]:
-    """The columns to show: from the URL, else from the browser's cookie, else all."""
+    """Returns the columns to show: from the URL, else from the browser's cookie, else all."""
     wanted = context.request.query.getall("cols", []) or context.request.cookies.get(COLUMNS_COOKIE, "").split(".")
     return [name for name in COLUMNS if name in wanted] or list(COLUMNS)
 
 
 def read_options(context: RequestContext) -> QueueListOptions:
-    """The choice in the URL; invalid values are ignored."""
+    """Reads the filter and the order from the URL, and ignores invalid values."""
     sort = context.query("sort")
     order = sort.removeprefix("-")
     kind = context.query("kind")
@@ -89,7 +89,7 @@ def read_options(context: RequestContext) -> QueueListOptions:
 
 
 def find(engine: Engine, account: str, choice: QueueListOptions) -> list[Queue]:
-    """All queues of the account that match, in order."""
+    """Returns all queues of the account that match, in order."""
     own = engine.registry.of_account(account)
     found = [queue for queue in own if _fits(engine, queue, choice)] if choice.is_filtering else own
     if choice.order != "name":
@@ -100,7 +100,8 @@ def find(engine: Engine, account: str, choice: QueueListOptions) -> list[Queue]:
 
 
 def _by_number(engine: Engine, found: list[Queue], account: str, choice: QueueListOptions) -> list[Queue]:
-    """By a number that is 0 for most queues: only the others are sorted. Ties stay in order of name."""
+    """Sorts the queues by a number that is 0 for most queues: only the others are sorted. Ties stay in order of
+    name."""
     numbers = _rates(engine, account, choice.order) if choice.order in RATES else _depths(engine, account, choice.order)
     some = [queue for queue in found if queue.uid in numbers]
     some.sort(key=lambda queue: numbers[queue.uid], reverse=not choice.is_up)
@@ -109,7 +110,7 @@ def _by_number(engine: Engine, found: list[Queue], account: str, choice: QueueLi
 
 
 def _rates(engine: Engine, account: str, order: str) -> dict[int, float]:
-    """By uid, for the queues that have charts; those without traffic are omitted."""
+    """Returns the send or delete rates by uid, for the queues that have charts; those without traffic are omitted."""
     now_ms, place = engine.clock.now_ms(), RATES.index(order)
     found: dict[int, float] = {}
     for stats in engine.metrics.queues:
@@ -121,7 +122,7 @@ def _rates(engine: Engine, account: str, order: str) -> dict[int, float]:
 
 
 def _depths(engine: Engine, account: str, order: str) -> dict[int, float]:
-    """By uid, for the queues that hold messages; zeros are omitted."""
+    """Returns the figures to sort on, by uid, for the queues that hold messages; zeros are omitted."""
     number = _sort_key(engine, order)
     held = engine.metrics.depths.held()
     return {depth.uid: value for depth in held if depth.name.account == account and (value := number(depth))}
@@ -137,7 +138,7 @@ def _sort_key(engine: Engine, order: str) -> Callable[[Depth], float]:
 
 
 def fullest(engine: Engine, account: str, limit: int) -> list[Queue]:
-    """The queues of the account with the most messages in the last sample, in descending order."""
+    """Returns the queues of the account with the most messages in the last sample, in descending order."""
     held = [depth for depth in engine.metrics.depths.held() if depth.name.account == account]
     sizes = [depth.messages for depth in held]
     least = min(nlargest(limit, sizes), default=0)
@@ -147,19 +148,19 @@ def fullest(engine: Engine, account: str, limit: int) -> list[Queue]:
 
 
 def get_counts(engine: Engine, queue: Queue) -> Counts:
-    """As last sampled; zeros for a queue that was not sampled yet."""
+    """Returns the queue's counts as last sampled; zeros for a queue that was not sampled yet."""
     depth = engine.metrics.depths.get(queue.uid)
     return depth.counts if depth is not None else _EMPTY
 
 
 def get_ring(engine: Engine, queue: Queue) -> Ring | None:
-    """The queue's chart, if it has one."""
+    """Returns the queue's chart, if it has one."""
     stats = engine.metrics.queues.get(queue.key)
     return stats.ring if stats is not None else None
 
 
 def compute_rates(ring: Ring | None, now_ms: int) -> tuple[float, float]:
-    """Messages sent and deleted per second, over the last minute."""
+    """Returns the messages sent and deleted per second, over the last minute."""
     if ring is None:
         return 0.0, 0.0
     sent, deleted = ring.series((_SENT, _DELETED), 60, now_ms // 1_000 - SAMPLE_S)
@@ -168,8 +169,8 @@ def compute_rates(ring: Ring | None, now_ms: int) -> tuple[float, float]:
 
 
 def build_sparklines(ring: Ring | None, now_ms: int) -> tuple[list[float | None], list[float | None]]:
-    """Messages sent and deleted in each of the last thirty whole minutes: a minute in progress would look like a
-    drop."""
+    """Counts the messages sent and deleted in each of the last thirty whole minutes: a minute in progress would look
+    like a drop."""
     if ring is None:
         return [], []
     sent, deleted = ring.series((_SENT, _DELETED), 1_860, now_ms // 1_000)

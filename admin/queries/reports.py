@@ -45,7 +45,7 @@ VERDICT_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
 
 
 class Report(msgspec.Struct, frozen=True):
-    """A file. `name` is its path below the directory."""
+    """Describes a file in the reports directory. `name` is its path below the directory."""
 
     name: str
     size: int
@@ -53,7 +53,7 @@ class Report(msgspec.Struct, frozen=True):
 
 
 def list_reports(directory: Path) -> list[Report]:
-    """Newest first; at most FILES_MAX. Empty for a directory that can't be read."""
+    """Lists at most FILES_MAX files, the newest first. A directory that can't be read has none."""
     found: list[Report] = []
     for path in _walk(directory, DEPTH_MAX):
         status = path.stat(follow_symlinks=False)
@@ -63,7 +63,7 @@ def list_reports(directory: Path) -> list[Report]:
 
 
 def read(directory: Path, name: str) -> tuple[bytes, str] | None:
-    """The bytes and content type of a listed file; None for anything else, or a file that is too large."""
+    """Returns the bytes and content type of a listed file; None for anything else, or a file that is too large."""
     if not any(report.name == name for report in list_reports(directory)):
         return None
     path = directory / name
@@ -100,7 +100,7 @@ def _walk(directory: Path, depth: int) -> list[Path]:
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """`at_ms` 0 = unknown."""
+    """Describes what an audit found about one message. `at_ms` is 0 if the time is unknown."""
 
     kind: str
     queue: QueueName
@@ -127,7 +127,7 @@ class _Figures(msgspec.Struct):
 
 
 def parse_findings(content: bytes) -> list[Finding]:
-    """The first FINDINGS_MAX; [] if the content is not an audit's figures."""
+    """Returns the first FINDINGS_MAX findings, or none if the content is not an audit's figures."""
     try:
         rows = msgspec.json.decode(content, type=_Figures).tables.findings[:FINDINGS_MAX]
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -149,8 +149,8 @@ def _finding(row: _Row) -> Finding | None:
 
 
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
-    """An audit, in one line. `name`: the page to open, relative to the directory; `lost` None = not proven; `view`:
-    whose figures these are, the journal's or the clients'."""
+    """Sums up an audit for the list of reports. `name` is the page to open, relative to the directory. `lost` is None
+    unless it is proven, and `view` says whether the figures are the journal's or the clients'."""
 
     name: str
     title: str
@@ -167,8 +167,8 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):
-    """A fault drill, as written by `python -m tests.drills --into DIRECTORY`. `broken`: the broken promises, [] =
-    passed."""
+    """Holds the result of a fault drill, as `python -m tests.drills --into DIRECTORY` writes it. It has passed if
+    `broken` lists no promise."""
 
     name: str = ""
     place: str = ""
@@ -207,13 +207,14 @@ class _Summary(msgspec.Struct):
 
 
 def is_cut(reports: Sequence[Report]) -> bool:
-    """Whether a limit may have kept a file out of `list_reports`, or an audit out of `read_audits`."""
+    """Returns whether a limit may have kept a file out of `list_reports`, or an audit out of `read_audits`."""
     sizes = [one.size for one in reports if PurePosixPath(one.name).name in (FIGURES, STREAM)]
     return len(reports) >= FILES_MAX or len(sizes) > READ_MAX or max(sizes, default=0) > READ_BYTES_MAX
 
 
 def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
-    """The audits among the reports, in their order. `read` returns a report's bytes by its name. Blocks on disk I/O."""
+    """Returns the audits among the reports, in their order. `read` returns a report's bytes by its name. Blocks on disk
+    I/O."""
     names = {report.name for report in reports}
     figures = [
         one for one in reports if PurePosixPath(one.name).name in (FIGURES, STREAM) and one.size <= READ_BYTES_MAX
@@ -245,7 +246,7 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
 
 
 def parse_drills(content: bytes | None) -> list[Drill]:
-    """The drills of one `drills.json`, those that broke a promise first; [] if the content is not one."""
+    """Returns the drills of one `drills.json`, those that broke a promise first; [] if the content is not one."""
     parsed = _decoded(content, dict[str, Drill])
     rows = [row for row in (parsed or {}).values() if row.name]
     return sorted(rows, key=lambda row: not row.broken)[:DRILLS_MAX]

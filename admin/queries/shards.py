@@ -22,6 +22,8 @@ _ADDRESS = re.compile(r"@[^@#]*(?=#[0-9a-f]{8})")
 
 
 class Producer(NamedTuple):
+    """Describes a client that sends to a sharded queue: where its messages go, and how much it sends."""
+
     name: str
     target: str
     """Where it sends, in words."""
@@ -31,6 +33,8 @@ class Producer(NamedTuple):
 
 
 class Shards(NamedTuple):
+    """Holds what a queue's page shows of its shards, its producers and the autoscaler's decisions."""
+
     status: Status
     producers: list[Producer]
     decisions: list[Decision]
@@ -38,8 +42,8 @@ class Shards(NamedTuple):
 
 
 async def read_shards(context: RequestContext, queue: Queue) -> Shards | None:
-    """None, at no cost, if the queue has no layout or its policy denies DescribeShards. As in the change log, only
-    administrators see the addresses of clients. Never raises."""
+    """Reads the state of the queue's shards. Returns None, at no cost, if the queue has no layout or its policy denies
+    DescribeShards. As in the change log, only administrators see the addresses of clients. Never raises."""
     if queue.layout is None or not context.may_on_queue("DescribeShards", queue):
         return None
     status = await shard_status.describe(context.console.engine, queue)

@@ -22,7 +22,7 @@ class _Figures(msgspec.Struct):
 
 
 def parse_statement(content: bytes | bytearray) -> Statement | None:
-    """The statement in an audit's figures; None if they have none."""
+    """Returns the statement in an audit's figures; None if they have none."""
     try:
         statement = msgspec.json.decode(content, type=_Figures).statement
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -31,7 +31,8 @@ def parse_statement(content: bytes | bytearray) -> Statement | None:
 
 
 def is_stalled(statement: Statement, now_ms: int, *, is_uploaded: bool) -> bool:
-    """Whether a stream's time has stopped advancing, or a wrong clock has put it far ahead, which would hide that."""
+    """Returns whether a stream's time has stopped advancing, or a wrong clock has put it far ahead, which would hide
+    that."""
     return abs(now_ms - statement.until_ms) > (STALE_WITH_UPLOADS_MS if is_uploaded else STALE_MS)
 
 

@@ -30,8 +30,8 @@ _NAME_BYTES = 100
 
 
 class Target(NamedTuple):
-    """A subscriber or its dead-letter queue. `queue`: None if there is none to link to; `problem`: why it gets
-    nothing."""
+    """Describes a subscriber or its dead-letter queue. `queue` is None if there is none to link to, and `problem` says
+    why it gets nothing."""
 
     label: str
     queue: Queue | None = None
@@ -39,7 +39,8 @@ class Target(NamedTuple):
 
 
 class Trouble(NamedTuple):
-    """A subscription that needs attention. `problem` as in `Target`; without one, it has kept copies."""
+    """Describes a subscription that needs attention. `problem` says why it gets nothing; without one, it has kept
+    copies."""
 
     topic: TopicName
     label: str
@@ -47,7 +48,8 @@ class Trouble(NamedTuple):
 
 
 class _Troubled(NamedTuple):
-    """`topic` lacks its subscriptions; `account` is the subscriber's."""
+    """Holds a trouble with what decides who may see it. `topic` lacks its subscriptions; `account` is the
+    subscriber's."""
 
     topic: Topic
     account: str
@@ -56,8 +58,8 @@ class _Troubled(NamedTuple):
 
 
 async def find_topic(context: RequestContext, *permissions: str) -> CompiledTopic:
-    """The topic in the path, if the viewer has these permissions on it. Raises NotFound, AccessDenied, and what the
-    store raises."""
+    """Returns the topic in the path, if the viewer has these permissions on it. Raises NotFound, AccessDenied, and what
+    the store raises."""
     key = TopicName(context.parts["account"], context.parts["topic"])
     is_possible = may_own(context.viewer, key.account) and limits.TOPIC_NAME.fullmatch(key.name)
     compiled = await context.console.engine.topics.find(key) if is_possible else None
@@ -78,7 +80,8 @@ def build_caller(context: RequestContext, topic: Topic) -> Caller:
 
 
 def find_target(context: RequestContext, topic: Topic, arn: str) -> Target:
-    """Tells nothing about a queue of an account that the viewer may not see."""
+    """Describes the queue with this ARN as a target of the topic. It tells nothing about a queue of an account that the
+    viewer may not see."""
     name = name_of_arn(arn)
     if name is None or not context.viewer.sees(name.account):
         return Target(arn)
@@ -88,7 +91,7 @@ def find_target(context: RequestContext, topic: Topic, arn: str) -> Target:
 
 
 def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscription) -> Target:
-    """As `find_target`, for a viewer with the permissions READING."""
+    """Describes the subscription's endpoint and any problem with it, for a viewer with the permissions READING."""
     if subscription.is_queue:
         return find_target(context, topic, subscription.endpoint)
     mode, registry = Mode(context.console.about.mode), context.console.engine.registry
@@ -97,7 +100,8 @@ def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscri
 
 
 def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:
-    """The viewer acts as a user of the subscriber's account. Raises AccessDenied if they do not see that."""
+    """Builds the `Recovery` that shows and redrives the subscription's undelivered copies. The viewer acts as a user of
+    the subscriber's account. Raises AccessDenied if they do not see that."""
     account, console = _get_account(subscription), context.console
     if not context.viewer.sees(account):
         whose = f"{subscription.endpoint} is not a queue" if subscription.is_queue else "This is not a subscription"
@@ -116,7 +120,8 @@ def _get_account(subscription: Subscription) -> str:
 
 
 async def count_kept(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
-    """0 for a webhook of an account that the viewer does not see. Raises StoreUnavailable."""
+    """Estimates the number of the subscription's kept copies. Returns 0 for a webhook of an account that the viewer
+    does not see. Raises StoreUnavailable."""
     queue = context.console.engine.registry.get(kept.name_queue(topic, subscription))
     if queue is None or not (subscription.is_queue or context.viewer.sees(subscription.owner)):
         return 0
@@ -124,7 +129,7 @@ async def count_kept(context: RequestContext, topic: Topic, subscription: Subscr
 
 
 async def count_waiting(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
-    """The copies that a webhook has yet to take; 0 without a cache. Raises StoreUnavailable."""
+    """Counts the copies that a webhook has yet to take; 0 without a cache. Raises StoreUnavailable."""
     queue = context.console.engine.registry.get(backlog.name_queue(topic, subscription))
     if queue is not None and not subscription.is_pending:
         with suppress(CacheUnavailable, QueueDoesNotExist):
@@ -134,8 +139,8 @@ async def count_waiting(context: RequestContext, topic: Topic, subscription: Sub
 
 
 async def list_troubled(context: RequestContext) -> list[Trouble]:
-    """The subscriptions of the viewed account's queues, webhooks and topics that can't deliver, or have kept copies;
-    none if topics can't be read. All accounts share one cached result."""
+    """Returns the subscriptions of the viewed account's queues, webhooks and topics that can't deliver, or have kept
+    copies; none if topics can't be read. All accounts share one cached result."""
     engine, mode = context.console.engine, Mode(context.console.about.mode)
 
     async def read() -> list[_Troubled]:
@@ -165,7 +170,8 @@ async def list_troubled(context: RequestContext) -> list[Trouble]:
 
 
 def _censor(context: RequestContext, found: _Troubled) -> Trouble:
-    """A URL, and the failure that may name its host, are for those who may read the topic's subscriptions."""
+    """Returns the trouble without what the viewer may not see. A URL, and the failure that may name its host, are for
+    those who may read the topic's subscriptions."""
     if not found.is_webhook:
         return found.trouble
     if context.viewer.sees(found.topic.account):
@@ -176,8 +182,8 @@ def _censor(context: RequestContext, found: _Troubled) -> Trouble:
 
 
 async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicName]:
-    """The topics that the queue is subscribed to; none if they can't be read. That takes a read of all topics, so all
-    queues share one cached result."""
+    """Returns the topics that the queue is subscribed to; none if they can't be read. That takes a read of all topics,
+    so all queues share one cached result."""
 
     async def index() -> dict[QueueName | None, list[TopicName]]:
         by_queue: dict[QueueName | None, list[TopicName]] = {}

@@ -29,7 +29,7 @@ NOISE_FACTOR = 6
 
 
 class Trend(msgspec.Struct, frozen=True):
-    """The ready messages went steadily from `first` to `last` in `span_s` seconds."""
+    """Says that the ready messages went steadily from `first` to `last` in `span_s` seconds."""
 
     first: float
     last: float
@@ -66,8 +66,8 @@ def compute_trend(ready: Sequence[float | None]) -> Trend | None:
 
 
 def _fit(ready: Sequence[float | None]) -> Trend | None:
-    """Requires the lowest depth to move the same way from each part of the window to the next, which rules out a
-    single burst, a purge, and batches that are consumed in time."""
+    """Returns the trend of one window, or None. It requires the lowest depth to move the same way from each part of the
+    window to the next, which rules out a single burst, a purge, and batches that are consumed in time."""
     depths = [depth for depth in ready if depth is not None]
     if len(depths) < PARTS or abs(change := depths[-1] - depths[0]) < CHANGE_MIN:
         return None

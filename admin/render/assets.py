@@ -20,7 +20,7 @@ _DIGEST_LENGTH = 12
 
 
 class Asset(msgspec.Struct, frozen=True):
-    """One file, as it is sent."""
+    """Holds a static file, both plain and gzipped, and the digest for its URL."""
 
     content_type: str
     plain: bytes
@@ -29,7 +29,7 @@ class Asset(msgspec.Struct, frozen=True):
 
 
 class Assets:
-    """By name below `static/`, such as "vendor/htmx.js"."""
+    """Holds the static files in memory, by name below `static/`, such as "vendor/htmx.js"."""
 
     def __init__(self, directory: Path = STATIC) -> None:
         self._by_name = {
@@ -42,7 +42,7 @@ class Assets:
         return self._by_name.get(name)
 
     def address(self, name: str) -> str:
-        """The path below `/static/`. Raises KeyError for a file that does not exist."""
+        """Returns the file's path below `/static/`, with its digest. Raises KeyError for a file that does not exist."""
         return f"{name}?{self._by_name[name].digest}"
 
 

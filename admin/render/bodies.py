@@ -22,8 +22,8 @@ _lines = json.JSONEncoder(indent=2, ensure_ascii=False)
 
 
 class FormattedBody(msgspec.Struct, frozen=True):
-    """A body in one of these forms. `cut` = how many characters or bytes are not shown; -1 = an unknown number:
-    indented JSON can be a thousand times as long as the body."""
+    """Holds a body as it is displayed, in one of KINDS. `cut` counts the characters or bytes that are not shown. It is
+    -1 if their number is unknown, since indented JSON can be a thousand times as long as the body."""
 
     kind: str
     text: str
@@ -35,7 +35,7 @@ KINDS = {"json": "JSON", "text": "Text", "hex": "Hex", "base64": "Base64"}
 
 
 def format_body(body: str, wanted: str) -> FormattedBody:
-    """The body in the requested form; "" = as JSON if it is JSON, else as text."""
+    """Returns the body in the requested form; "" = as JSON if it is JSON, else as text."""
     pretty = pretty_json(body, SHOWN_MAX + 1)
     kind = wanted if wanted in KINDS else "json" if pretty is not None else "text"
     if kind == "json" and pretty is None:
@@ -55,8 +55,8 @@ def format_body(body: str, wanted: str) -> FormattedBody:
 
 
 def pretty_json(body: str, length_max: int) -> str | None:
-    """JSON objects and arrays, indented, with every control character escaped: the first `length_max` characters or
-    slightly more; None for anything else."""
+    """Indents a JSON object or array, with every control character escaped, and returns the first `length_max`
+    characters or slightly more. Returns None for any other body."""
     if not body.lstrip(" \t\r\n").startswith(("{", "[")) or len(body) > _JSON_MAX:
         return None
     try:
@@ -78,14 +78,14 @@ def _beginning(parts: Iterable[str], length: int) -> str:
 
 
 def preview(body: str) -> str:
-    """The beginning, on one line."""
+    """Returns the beginning of a body, on one line."""
     head = body[: PREVIEW_MAX * 2]
     line = visible(" ".join(head.split()))
     return line if len(body) <= len(head) and len(line) <= PREVIEW_MAX else line[:PREVIEW_MAX] + "\u2026"
 
 
 def hex_dump(raw: bytes) -> str:
-    """Offset, sixteen bytes, and their printable ASCII characters."""
+    """Formats lines of an offset, sixteen bytes, and their printable ASCII characters."""
     lines = []
     for start in range(0, len(raw), _HEX_ROW):
         row = raw[start : start + _HEX_ROW]
@@ -95,7 +95,7 @@ def hex_dump(raw: bytes) -> str:
 
 
 def attribute_text(attribute: Attribute) -> str:
-    """The value as displayed and entered: base64 for binary values."""
+    """Returns the value as displayed and entered: base64 for binary values."""
     if attribute.is_binary:
         return b64encode(attribute.value).decode()
     return attribute.value.decode("utf-8", "replace")

@@ -24,7 +24,7 @@ RANGE_NAMES = {
 
 
 class Line(msgspec.Struct, frozen=True):
-    """A line of a chart: the ring's field, its label, and its colour number."""
+    """Describes a line of a chart: the ring's field, its label, and its colour number."""
 
     field: str
     label: str
@@ -79,15 +79,15 @@ _TIMES = (*QUEUE_TIMES, "cache_most_ms", "store_most_ms")
 
 
 def parse_range(name: str) -> str:
-    """The range, or the default for an unknown name."""
+    """Returns the range, or the default for an unknown name."""
     return name if name in RANGE_NAMES and name in RANGES else RANGE_DEFAULT
 
 
 def build_chart(
     ring: Ring | None, kind: str, range_name: str, now_ms: int, *, is_watched: bool = True
 ) -> dict[str, object]:
-    """The chart in uPlot's format: times first, then one column per line; `spans`: gaps are bridged. Without a ring,
-    all values are 0, or unknown if not `is_watched`."""
+    """Builds the chart in uPlot's format: times first, then one column per line; `spans`: gaps are bridged. Without a
+    ring, all values are 0, or unknown if not `is_watched`."""
     lines = LINES[kind]
     has_gaps = [line.field in _DERIVED or line.field in _TIMES for line in lines]
     series = [
@@ -124,7 +124,8 @@ def _column(chart: Chart, field: str, now_s: int) -> Sequence[float | None]:
 
 
 def _begun_s(chart: Chart, now_s: int) -> int:
-    """How much of the last period has passed, in whole samples; without this, each chart would end in a drop."""
+    """Returns how much of the last period has passed, in whole samples; without this, each chart would end in a
+    drop."""
     begun_s = now_s - (chart.start_s + (len(chart.rows) - 1) * chart.period_s)
     return min(chart.period_s, (begun_s // SAMPLE_S + 1) * SAMPLE_S)
 

@@ -8,7 +8,8 @@ import msgspec
 
 
 class Envelope(msgspec.Struct, frozen=True, rename="pascal"):
-    """An SNS notification. Any sender can write one, so it proves nothing about a message's origin."""
+    """Holds the topic and the message of an SNS notification. Any sender can write one, so it proves nothing about a
+    message's origin."""
 
     type: Literal["Notification"]
     topic_arn: str
@@ -20,7 +21,7 @@ class Envelope(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def read_envelope(body: str) -> Envelope | None:
-    """The envelope, or None if the body is anything else."""
+    """Returns the envelope, or None if the body is anything else."""
     if '"Notification"' not in body:
         return None
     try:
@@ -30,6 +31,6 @@ def read_envelope(body: str) -> Envelope | None:
 
 
 def unwrap(body: str) -> str:
-    """The published message if the body is an envelope, or else the body."""
+    """Returns the published message if the body is an envelope, or else the body."""
     envelope = read_envelope(body)
     return body if envelope is None else envelope.message

@@ -16,24 +16,25 @@ _INVISIBLE = {"Cc", "Cf", "Co", "Cs", "Zl", "Zp"}
 
 
 def number(value: float | None) -> str:
-    """12,345; with a fraction only below ten."""
+    """Formats a number such as 12,345; with a fraction only below ten."""
     if value is None or not isfinite(value):
         return NOTHING
     return f"{value:,.0f}" if value == int(value) or abs(value) >= 10 else f"{value:,.1f}"
 
 
 def counted(value: float, one: str, many: str = "") -> str:
-    """12,345 messages; 1 message. `many`: for plurals that do not just add an s."""
+    """Formats a count with its noun, such as "12,345 messages". `many` is for plurals that do not just add an s."""
     return f"{number(value)} {plural(value, one, many)}"
 
 
 def times(count: int) -> str:
-    """once; 12 times"""
+    """Says how often, such as "once" or "12 times"."""
     return "once" if count == 1 else counted(count, "time")
 
 
 def short_number(value: float | None) -> str:
-    """1.2M: at most five characters, for narrow columns; put the full number in a title attribute."""
+    """Abbreviates a number, as in 1.2M: at most five characters, for narrow columns; put the full number in a title
+    attribute."""
     if value is None or not isfinite(value):
         return NOTHING
     for size, unit in _BIG:
@@ -45,7 +46,7 @@ def short_number(value: float | None) -> str:
 
 
 def rate(per_s: float | None) -> str:
-    """Events per second."""
+    """Formats a number of events per second."""
     if per_s is None or not isfinite(per_s):
         return NOTHING
     if per_s == 0:
@@ -54,7 +55,7 @@ def rate(per_s: float | None) -> str:
 
 
 def duration(ms: float | None) -> str:
-    """The two largest units: "2 h 5 min", "45 s", "300 ms"."""
+    """Formats a duration in the two largest units: "2 h 5 min", "45 s", "300 ms"."""
     if ms is None:
         return NOTHING
     left = int(abs(ms))
@@ -73,7 +74,7 @@ def duration(ms: float | None) -> str:
 
 
 def seconds(value: float | None) -> str:
-    """A short time: 250 µs, 2.5 ms, 1.2 s."""
+    """Formats a short time: 250 µs, 2.5 ms, 1.2 s."""
     if value is None or not isfinite(value):
         return NOTHING
     for unit, step in (("s", 1.0), ("ms", 1e-3), ("\u00b5s", 1e-6)):
@@ -83,7 +84,7 @@ def seconds(value: float | None) -> str:
 
 
 def size(count: float | None) -> str:
-    """Bytes, in steps of 1,024."""
+    """Formats a number of bytes, in steps of 1,024."""
     if count is None:
         return NOTHING
     shown, place = float(count), 0
@@ -93,7 +94,7 @@ def size(count: float | None) -> str:
 
 
 def iso(ms: int | None) -> str:
-    """2026-01-31T12:00:00.000Z; "" for none, or for a time outside the calendar."""
+    """Formats a time as 2026-01-31T12:00:00.000Z; "" for none, or for a time outside the calendar."""
     if not ms:
         return ""
     try:
@@ -104,12 +105,12 @@ def iso(ms: int | None) -> str:
 
 
 def clock(ms: int | None) -> str:
-    """2026-01-31 12:00:00, in UTC."""
+    """Formats a time as 2026-01-31 12:00:00, in UTC."""
     return iso(ms)[:19].replace("T", " ") or NOTHING
 
 
 def ago(ms: int | None, now_ms: int) -> str:
-    """How long before or after now."""
+    """Says how long before or after now a time is."""
     if not ms:
         return NOTHING
     difference = now_ms - ms
@@ -119,14 +120,14 @@ def ago(ms: int | None, now_ms: int) -> str:
 
 
 def percent(share: float | None) -> str:
-    """99.9 %"""
+    """Formats a share as a percentage, such as "99.9 %"."""
     if share is None or not isfinite(share):
         return NOTHING
     return f"{share * 100:.1f} %" if share not in (0.0, 1.0) else f"{share * 100:.0f} %"
 
 
 def visible(text: str) -> str:
-    """The text with invisible characters made visible, so that no text looks like another: control characters,
+    """Returns the text with invisible characters made visible, so that no text looks like another: control characters,
     directional marks, private-use and unpaired ones become ⟨U+202E⟩. Line ends and tabs stay."""
     if text.isascii() and text.isprintable():
         return text
@@ -137,12 +138,12 @@ def visible(text: str) -> str:
 
 
 def cut(text: str, length: int) -> str:
-    """At most `length` characters."""
+    """Shortens the text to at most `length` characters."""
     return text if len(text) <= length else text[: length - 1] + "…"
 
 
 def excerpt(text: str, length: int) -> str:
-    """Like `visible`, but at most `length` characters; the rest is not processed."""
+    """Shortens the text to at most `length` characters, and makes the invisible ones among them visible."""
     return cut(visible(text[: length + 1]), length)
 
 

@@ -22,8 +22,8 @@ def sparkline(
     width: int = WIDTH,
     height: int = HEIGHT,
 ) -> Markup:
-    """The chart, scaled to its highest point; `second` is another line on the same scale, without an area. `label` is
-    the text for screen readers."""
+    """Draws the chart, scaled to its highest point; `second` is another line on the same scale, without an area.
+    `label` is the text for screen readers."""
     high = max((one for one in (*points, *second) if one is not None), default=0)
     if not high:
         line = f'<path class="flat" d="M1 {height - 1}H{width - 1}"/>'
@@ -34,7 +34,7 @@ def sparkline(
 
 
 def _runs(points: Sequence[float | None]) -> Iterator[list[tuple[int, float]]]:
-    """Stretches without a gap, each point with its position."""
+    """Yields the stretches without a gap, each point with its position."""
     run: list[tuple[int, float]] = []
     for place, point in enumerate(points):
         if point is not None:

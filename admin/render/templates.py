@@ -48,8 +48,8 @@ class _BytecodeCache(FileSystemBytecodeCache):
 
 
 def open_bytecode_cache() -> FileSystemBytecodeCache | None:
-    """The cache of compiled templates, which shortens a start and the first visit of each page. It is in a temporary
-    directory that only this user can access; None if there can be no such directory."""
+    """Opens the cache of compiled templates, which shortens a start and the first visit of each page. It is in a
+    temporary directory that only this user can access; None if there can be no such directory."""
     try:
         return _BytecodeCache()
     except (OSError, RuntimeError):
@@ -57,8 +57,8 @@ def open_bytecode_cache() -> FileSystemBytecodeCache | None:
 
 
 class Templates:
-    """The console's templates. Without the cache, compiling them all takes a second, so a start leaves that to
-    `compile_all` or to their first use."""
+    """Loads and renders the console's templates. Without the cache, compiling them all takes a second, so a start
+    leaves that to `compile_all` or to their first use."""
 
     def __init__(self) -> None:
         self.is_compiled = False
@@ -86,11 +86,11 @@ class Templates:
         self.is_compiled = True
 
     def page(self, name: str, values: Mapping[str, object]) -> str:
-        """The whole page."""
+        """Renders the whole page."""
         return self._environment.get_template(name).render(values)
 
     def live(self, name: str, values: Mapping[str, object]) -> str:
-        """Only the part that changes."""
+        """Renders only the block `live`, which a refresh replaces, or the whole template if it has none."""
         template = self._environment.get_template(name)
         context = template.new_context(dict(values))
         block = template.blocks.get(LIVE)

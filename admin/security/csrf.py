@@ -37,13 +37,14 @@ def check_origin(request: web.BaseRequest, hosts: set[str]) -> None:
 
 
 def is_from_this_machine(request: web.BaseRequest) -> bool:
-    """Whether it came over loopback, through no proxy that identifies itself, and to a name of this machine."""
+    """Returns whether the request came over loopback, through no proxy that identifies itself, and to a name of this
+    machine."""
     return is_local(request.remote or "", request.raw_headers)
 
 
 def _parse_hosts(url: str) -> set[str]:
-    """The host and port of an http or https URL, with and without the scheme's default port; empty for anything else,
-    including "null". Browsers omit that port, and some proxies write it into Host."""
+    """Returns the host and port of an http or https URL, with and without the scheme's default port; empty for anything
+    else, including "null". Browsers omit that port, and some proxies write it into Host."""
     try:
         parts = urlsplit(url)
         port = parts.port

@@ -15,13 +15,13 @@ from cqs.util.net import Network, find_client, is_trusted, parse_address
 
 
 def client_address(request: web.BaseRequest, proxies: Sequence[Network]) -> str:
-    """The client's address, "" when it is unknown."""
+    """Returns the client's address, "" when it is unknown."""
     source = find_client(request.remote or "", ",".join(request.headers.getall("X-Forwarded-For", [])), proxies)
     return str(source) if source is not None else ""
 
 
 def list_own_hosts(request: web.BaseRequest, proxies: Sequence[Network], public_url: str) -> set[str]:
-    """The hosts, with their ports, that serve this console's pages, in lower case."""
+    """Returns the hosts, with their ports, that serve this console's pages, in lower case."""
     hosts = {request.headers.get("Host", "").lower(), urlsplit(public_url).netloc.lower()}
     if _is_through_proxy(request, proxies):
         hosts.add(read_forwarded(request, "X-Forwarded-Host"))
@@ -29,14 +29,14 @@ def list_own_hosts(request: web.BaseRequest, proxies: Sequence[Network], public_
 
 
 def is_secure(request: web.BaseRequest, proxies: Sequence[Network]) -> bool:
-    """Whether the browser came over TLS, according to the connection or to a listed proxy."""
+    """Returns whether the browser came over TLS, according to the connection or to a listed proxy."""
     if not _is_through_proxy(request, proxies) or "X-Forwarded-Proto" not in request.headers:
         return request.secure
     return read_forwarded(request, "X-Forwarded-Proto") == "https"
 
 
 def read_forwarded(request: web.BaseRequest, name: str) -> str:
-    """What a header says about the client, in lower case: the first value of its last line."""
+    """Returns what a header says about the client, in lower case: the first value of its last line."""
     return request.headers.getall(name, [""])[-1].partition(",")[0].strip().lower()
 
 

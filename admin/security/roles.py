@@ -28,7 +28,8 @@ LOCAL = "local"
 
 
 class Viewer(msgspec.Struct, frozen=True, kw_only=True):
-    """A user of the console. `account` is the user's own; `user` "" = nobody is logged in."""
+    """Identifies who is using the console, and decides what they may see and do. `account` is their own, and `user` is
+    "" if nobody is logged in."""
 
     account: str
     role: Role
@@ -42,11 +43,11 @@ class Viewer(msgspec.Struct, frozen=True, kw_only=True):
         return self.user or LOCAL
 
     def caller(self, account: str = "") -> Caller:
-        """The corresponding caller for the service."""
+        """Returns the corresponding caller for the service."""
         return Caller(account=account or self.account, user=self.user, user_id=self.user_id, role=self.role)
 
     def may(self, permission: str) -> bool:
-        """Whether the role allows it at all."""
+        """Returns whether the role has the permission, whatever a queue's policy says."""
         if permission == MANAGE:
             return self.role is Role.ADMINISTRATOR
         return is_in_role(self.role, permission)
@@ -55,13 +56,13 @@ class Viewer(msgspec.Struct, frozen=True, kw_only=True):
         return (self.is_everywhere and account not in INTERNAL_ACCOUNTS) or account == self.account
 
     def check(self, permission: str) -> None:
-        """Returns if the role allows it. Raises AccessDenied."""
+        """Raises AccessDenied unless the role has the permission."""
         if not self.may(permission):
             raise AccessDenied(f"Your role ({self.role.value.replace('_', ' ')}) does not allow {permission}.")
 
     def check_queue(self, permission: str, queue: Queue, circumstances: Circumstances | None) -> None:
-        """Returns if this may be done to the queue, in these circumstances where policies are enforced (None = they are
-        not). Raises AccessDenied, or QueueDoesNotExist if the viewer may not know about the queue."""
+        """Checks that the viewer has the permission on the queue. `circumstances` is None where policies are not
+        enforced. Raises AccessDenied, or QueueDoesNotExist if the viewer may not know about the queue."""
         if not self.sees(queue.account):
             raise QueueDoesNotExist
         self.check(permission)
@@ -71,12 +72,12 @@ class Viewer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def local_viewer(account: str) -> Viewer:
-    """Whoever uses this machine, while there is no password."""
+    """Returns the anonymous administrator: whoever uses this machine, while there is no password."""
     return Viewer(account=account, role=Role.ADMINISTRATOR, is_everywhere=True)
 
 
 def make_viewer(user: User, home: str) -> Viewer:
-    """The logged-in user; `home` is the server's own account."""
+    """Returns the viewer for the logged-in user; `home` is the server's own account."""
     return Viewer(
         account=user.account,
         role=user.role,

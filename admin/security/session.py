@@ -38,7 +38,7 @@ COOKIE_LENGTH_MAX = 3_800
 
 
 class Session(msgspec.Struct, frozen=True):
-    """The content of a cookie. `user` "" = nobody has logged in."""
+    """Holds the content of a session cookie. `user` is "" until somebody has logged in."""
 
     sid: str
     issued_ms: int
@@ -54,13 +54,13 @@ class Session(msgspec.Struct, frozen=True):
         return self.issued_ms + AGE_MS_MAX
 
     def is_of(self, user: User) -> bool:
-        """Whether the user, as it is now, is still logged in with this session."""
+        """Returns whether the user, as it is now, is still logged in with this session."""
         began = self.user, self.user_id, self.user_sessions
         return began == (user.name, user.user_id, user.sessions) and all(one.sid != self.sid for one in user.ended)
 
 
 class Flash(msgspec.Struct, frozen=True):
-    """A message that the next page shows once. It travels in an encrypted cookie, so it may contain a secret."""
+    """Holds a message that the next page shows once. It travels in an encrypted cookie, so it may contain a secret."""
 
     text: str
     is_error: bool = False
@@ -78,31 +78,32 @@ class Sessions:
     def __init__(
         self, secret: bytes, clock: Clock, master: Cipher | None = None, has_older_peer: Callable[[], bool] = bool
     ) -> None:
-        """Without `master` the key depends on `secret` alone, as it does while an older node may get the cookie."""
+        """Derives the keys of cookies and CSRF tokens. Without `master` the key depends on `secret` alone, as it does
+        while an older node may get the cookie."""
         self._clock, self._has_older_peer = clock, has_older_peer
-        public = _derived(secret, b"cookies")
+        public = _derive_key(secret, b"cookies")
         private = master.derive(b"cookies " + public) if master else []
         self._own, self._compatible = Cipher(private or [public]), Cipher([public, *private])
-        self._csrf_key = _derived(secret, b"csrf")
+        self._csrf_key = _derive_key(secret, b"csrf")
 
     @property
-    def _sealer(self) -> Cipher:
+    def _cipher(self) -> Cipher:
         return self._compatible if self._has_older_peer() else self._own
 
     def begin(self, user: User | None = None) -> Session:
-        """A new session, of the user or not logged in yet."""
+        """Starts a session for the user, or an anonymous one."""
         now_ms = self._clock.now_ms()
         whose = (user.name, user.user_id, user.sessions) if user is not None else ()
         return Session(secrets.token_urlsafe(18), now_ms, now_ms, *whose)
 
     def write(self, session: Session) -> str:
-        """The cookie's value."""
-        return _sealed(self._sealer, session, COOKIE)
+        """Encrypts the session as the value of its cookie."""
+        return _encrypt(self._cipher, session, COOKIE)
 
     def read(self, cookie: str) -> Session | None:
-        """The session of a cookie; None if the cookie is invalid, too old, or idle too long. `Session.is_of` tells
-        whether its user was logged out."""
-        session = _opened(self._sealer, cookie, COOKIE, Session)
+        """Returns the session of a cookie; None if the cookie is invalid, too old, or idle too long. `Session.is_of`
+        tells whether its user was logged out."""
+        session = _decrypt(self._cipher, cookie, COOKIE, Session)
         if session is None:
             return None
         now_ms = self._clock.now_ms()
@@ -110,49 +111,50 @@ class Sessions:
         return session if is_alive else None
 
     def touched(self, session: Session) -> Session:
-        """The session, marked as seen now if it was last written a while ago."""
+        """Returns the session, marked as seen now if it was last written a while ago."""
         now_ms = self._clock.now_ms()
         if now_ms - session.seen_ms < TOUCH_MS:
             return session
         return msgspec.structs.replace(session, seen_ms=now_ms)
 
     def token(self, session: Session) -> str:
-        """The CSRF token of the session's forms, which no other site can know."""
+        """Returns the CSRF token of the session's forms, which no other site can know."""
         return hmac.new(self._csrf_key, session.sid.encode(), hashlib.sha256).hexdigest()
 
     def is_valid_token(self, session: Session, token: str) -> bool:
         return hmac.compare_digest(self.token(session).encode(), token.encode("utf-8", "replace"))
 
     def write_flash(self, flash: Flash, session: Session) -> str:
-        """The cookie's value, for the session's next page; a text too long for a cookie is truncated."""
+        """Returns the cookie's value, for the session's next page; a text too long for a cookie is truncated."""
         flash = msgspec.structs.replace(flash, at_ms=self._clock.now_ms(), sid=session.sid)
-        cookie = _sealed(self._sealer, flash, FLASH_COOKIE)
+        cookie = _encrypt(self._cipher, flash, FLASH_COOKIE)
         while len(cookie) > COOKIE_LENGTH_MAX:
             flash = msgspec.structs.replace(flash, text=flash.text[: len(flash.text) // 2] + "…")
-            cookie = _sealed(self._sealer, flash, FLASH_COOKIE)
+            cookie = _encrypt(self._cipher, flash, FLASH_COOKIE)
         return cookie
 
     def read_flash(self, cookie: str, session: Session) -> Flash | None:
-        """The message in the cookie; None if it is invalid or too old, or holds a secret that another session created.
-        Its age is checked here because a browser drops the cookie in time, but somebody who copied it does not."""
-        flash = _opened(self._sealer, cookie, FLASH_COOKIE, Flash)
+        """Returns the message in the cookie; None if it is invalid or too old, or holds a secret that another session
+        created. Its age is checked here because a browser drops the cookie in time, but somebody who copied it does
+        not."""
+        flash = _decrypt(self._cipher, cookie, FLASH_COOKIE, Flash)
         if flash is None or self._clock.now_ms() - flash.at_ms >= FLASH_MS_MAX:
             return None
         return None if flash.secret and flash.sid != session.sid else flash
 
 
-def _derived(secret: bytes, purpose: bytes) -> bytes:
+def _derive_key(secret: bytes, purpose: bytes) -> bytes:
     return hashlib.blake2b(b"console: " + purpose, key=secret, digest_size=32).digest()
 
 
-def _sealed(sealer: Cipher, value: Session | Flash, owner: str) -> str:
-    return urlsafe_b64encode(sealer.encrypt(msgspec.json.encode(value), owner)).decode()
+def _encrypt(cipher: Cipher, value: Session | Flash, owner: str) -> str:
+    return urlsafe_b64encode(cipher.encrypt(msgspec.json.encode(value), owner)).decode()
 
 
-def _opened(sealer: Cipher, cookie: str, owner: str, kind: type[T]) -> T | None:
+def _decrypt(cipher: Cipher, cookie: str, owner: str, kind: type[T]) -> T | None:
     if not cookie or len(cookie) > COOKIE_LENGTH_MAX:
         return None
     try:
-        return msgspec.json.decode(sealer.decrypt(urlsafe_b64decode(cookie.encode()), owner), type=kind)
+        return msgspec.json.decode(cipher.decrypt(urlsafe_b64decode(cookie.encode()), owner), type=kind)
     except (DecryptionFailed, binascii.Error, ValueError):
         return None

@@ -53,15 +53,15 @@ class _Entry:
 
 
 class Throttle:
-    """Counts login attempts. Belongs to one event loop."""
+    """Counts login attempts by user and address, and locks out those who make too many. Belongs to one event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
 
     def begin(self, user: str, address: str) -> int:
-        """0: continue, the attempt is counted. Otherwise the remaining lock time in milliseconds, and nothing was
-        counted."""
+        """Counts a login attempt and returns 0. During a lockout it counts nothing, and returns the milliseconds
+        left."""
         now_ms = round(self._clock.monotonic_s() * 1_000)
         keys = _keys(user, address)
         known = [self._entries[key] for key, _ in keys if key in self._entries]
@@ -73,7 +73,8 @@ class Throttle:
         return 0
 
     def forgive(self, user: str, address: str) -> None:
-        """The password was right: resets the count for this user here, and refunds the attempt in the other counts."""
+        """Resets the count of this user at this address after a right password, and refunds the attempt in the
+        others."""
         for place, (key, _) in enumerate(_keys(user, address)):
             entry = self._entries.get(key)
             if entry is None:

@@ -23,6 +23,8 @@ _log = structlog.get_logger("cqs.console")
 
 
 class JobStatus(StrEnum):
+    """Says whether a console job is still running, or how it ended."""
+
     RUNNING = "running"
     STOPPING = "stopping"
     DONE = "done"
@@ -31,11 +33,11 @@ class JobStatus(StrEnum):
 
 
 class TooManyJobs(CqsError):
-    """RUNNING_MAX jobs are already running."""
+    """Raised when RUNNING_MAX jobs are already running."""
 
 
 class Job:
-    """Its counts are updated while it runs. `total` 0 = not known in advance."""
+    """Tracks the progress of a background job, which updates the counts as it runs. `total` is 0 if it is unknown."""
 
     def __init__(self, number: int, title: str, who: str, account: str, started_ms: int) -> None:
         self.number = number
@@ -55,15 +57,15 @@ class Job:
 
     @property
     def is_wanted(self) -> bool:
-        """Checked by the work between its steps: False = stop."""
+        """Returns False once the job should stop. The work checks it between its steps."""
         return self.status is JobStatus.RUNNING
 
 
 class Jobs:
-    """The last JOBS_MAX jobs, newest first. Belongs to one event loop."""
+    """Runs the console's background jobs, and remembers the last JOBS_MAX. Belongs to one event loop."""
 
     def __init__(self, clock: Clock, first: int = 0) -> None:
-        """Numbers start above `first`, so that those of several workers and nodes differ."""
+        """Numbers the jobs from above `first`, so that those of several workers and nodes differ."""
         self._clock = clock
         self._jobs: OrderedDict[int, Job] = OrderedDict()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -76,7 +78,7 @@ class Jobs:
         return self._jobs.get(number)
 
     def start(self, title: str, who: str, account: str, work: Callable[[Job], Awaitable[None]]) -> Job:
-        """Starts running it. Raises TooManyJobs."""
+        """Starts `work` in the background, and returns its job. Raises TooManyJobs."""
         if sum(job.is_running for job in self._jobs.values()) >= RUNNING_MAX:
             raise TooManyJobs(f"{RUNNING_MAX} jobs are already running. Wait for one to end, or stop one.")
         self._last += 1
@@ -88,7 +90,7 @@ class Jobs:
         return job
 
     def stop(self, job: Job) -> None:
-        """It ends after the current step. Idempotent."""
+        """Asks the job to end after its current step. Idempotent."""
         if job.status is JobStatus.RUNNING:
             job.status = JobStatus.STOPPING
 

@@ -25,7 +25,7 @@ BYTES_MAX = 512_000_000
 
 
 class SearchResult(msgspec.Struct, frozen=True):
-    """Events, oldest first. `is_whole`: every file was read to its end."""
+    """Holds a message's events, the oldest first. It `is_whole` if every file was read to its end."""
 
     lines: list[Line]
     files: int
@@ -41,8 +41,8 @@ class JournalSearches:
         self._asked = 0
 
     async def search(self, directory: Path, address: str, account: str) -> SearchResult:
-        """Like the function `search`, when its turn comes. Raises ServiceUnavailable when WAITING_MAX searches are
-        already waiting."""
+        """Searches the journal in a thread, once the earlier searches have ended. Raises ServiceUnavailable when
+        WAITING_MAX searches are already waiting."""
         if self._asked > WAITING_MAX:
             raise ServiceUnavailable("Other searches of the journal are in progress. Try again in a moment.")
         self._asked += 1
@@ -62,8 +62,8 @@ class _Budget:
 
 
 def search(directory: Path, address: str, account: str) -> SearchResult:
-    """Events of the account that contain the URL (in the form of a message ID); the journal covers all accounts.
-    Blocks; call it in a thread. Unreadable files are skipped."""
+    """Finds the events that name this address or message ID. The journal covers all accounts, so it keeps only those of
+    `account`. Blocks; call it in a thread. Unreadable files are skipped."""
     budget = _Budget()
     found: list[Line] = []
     try:
@@ -97,7 +97,8 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
 
 
 def _get_owner(line: Line) -> str:
-    """The publish of a kept copy belongs to the account in its topic's ARN."""
+    """Returns the account that the event belongs to. The publish of a kept copy belongs to the account in its topic's
+    ARN."""
     return line.topic.split(":")[4] if line.account in INTERNAL_ACCOUNTS and line.topic else line.account
 
 

@@ -19,11 +19,15 @@ _Time = Annotated[int, msgspec.Meta(ge=0, lt=10**14)]
 
 
 class Verdict(msgspec.Struct, frozen=True):
+    """Holds the outcome of the streaming audit, with its reasons as sentences."""
+
     state: Literal["proven", "unproven", "violated"]
     reasons: tuple[str, ...] = ()
 
 
 class Totals(msgspec.Struct, frozen=True):
+    """Holds the streaming audit's counts of messages, summed over all queues."""
+
     acknowledged: _Count = 0
     waiting: _Count = 0
     lost: _Count = 0
@@ -32,6 +36,8 @@ class Totals(msgspec.Struct, frozen=True):
 
 
 class Loss(msgspec.Struct, frozen=True):
+    """Names a message that the streaming audit has found lost, or perhaps lost."""
+
     kind: str
     account: str | None = None
     queue: str | None = None
@@ -39,7 +45,7 @@ class Loss(msgspec.Struct, frozen=True):
 
 
 class Figures(msgspec.Struct, frozen=True):
-    """The part of `figures.json` that the console shows. It covers all accounts."""
+    """Holds the part of `figures.json` that the console shows. It covers all accounts."""
 
     verdict: Verdict
     totals: Totals
@@ -47,12 +53,13 @@ class Figures(msgspec.Struct, frozen=True):
     read_until_ms: _Time = 0
 
     def is_stale(self, now_ms: int) -> bool:
-        """Also if a wrong clock has put the latest event far ahead, which would hide a standstill."""
+        """Returns whether the latest event read is too old, or so far ahead that a wrong clock would hide a
+        standstill."""
         return abs(now_ms - self.read_until_ms) > STALE_MS
 
 
 class LiveAudit(msgspec.Struct, frozen=True):
-    """Either the figures, or the rest of a sentence that says why the audit gave none."""
+    """Holds either the figures, or the rest of a sentence that says why the audit gave none."""
 
     figures: Figures | None = None
     problem: str = ""
@@ -63,7 +70,8 @@ NOT_ANSWERED = LiveAudit(problem="has not answered yet")
 
 
 async def fetch_live_audit(url: str, token: str) -> LiveAudit:
-    """Takes at most TIMEOUT_S, and does not raise. `token` is the metrics token, or ""."""
+    """Fetches the streaming audit's figures. It takes at most TIMEOUT_S, and does not raise. `token` is the metrics
+    token, or ""."""
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     try:
         async with (

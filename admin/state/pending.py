@@ -28,12 +28,11 @@ _log = structlog.get_logger("cqs.console")
 
 
 class TooManyPendingChanges(CqsError):
-    """PENDING_MAX changes are already pending."""
+    """Raised when PENDING_MAX changes are already pending."""
 
 
 class PendingChange:
-    """A change that is about to be made, or was made and can be undone. `problem`: why it could not be made, "" = it
-    was made, or not yet."""
+    """Describes a change that is about to be made, or was made and can be undone. If it failed, `problem` says why."""
 
     def __init__(self, number: int, text: str, account: str, due_ms: int) -> None:
         self.number = number
@@ -53,7 +52,8 @@ class PendingChange:
 
 
 class PendingChanges:
-    """Belongs to one event loop. `wait_ms` 0 = everything is done at once and can't be undone; `pause` waits that many
+    """Delays irreversible changes and remembers changed settings, so that users can undo both. It belongs to one event
+    loop. With a `wait_ms` of 0, everything is done at once and can't be undone. `pause` sleeps for a number of
     seconds."""
 
     def __init__(
@@ -63,7 +63,7 @@ class PendingChanges:
         pause: Callable[[float], Awaitable[object]] = asyncio.sleep,
         first: int = 0,
     ) -> None:
-        """Numbers start above `first`, so that those of several workers and nodes differ."""
+        """Numbers the changes from above `first`, so that those of several workers and nodes differ."""
         self._clock = clock
         self._wait_ms = wait_ms
         self._pause = pause
@@ -80,7 +80,7 @@ class PendingChanges:
         return self._wait_ms // 1_000
 
     def in_account(self, account: str) -> list[PendingChange]:
-        """Pending changes, and those that failed recently."""
+        """Returns the account's pending changes, and those that failed recently."""
         now_ms = self._clock.now_ms()
         for one in list(self._pending.values()):
             if one.problem and now_ms - one.due_ms > FAILED_SHOWN_MS:
@@ -99,7 +99,7 @@ class PendingChanges:
         target: str = "",
     ) -> PendingChange:
         """Runs `work` after the wait; its result says which part failed, "" = none. `dropped` is called instead if the
-        server stops before. `target` is what the change applies to. Raises TooMuchPending."""
+        server stops before. `target` is what the change applies to. Raises TooManyPendingChanges."""
         if sum(one.restore is None for one in self._pending.values()) >= PENDING_MAX:
             raise TooManyPendingChanges(f"{PENDING_MAX} changes are already pending. Try again in {self.wait_s} s.")
         pending = self._add(text, account, self._wait_ms)
@@ -123,7 +123,8 @@ class PendingChanges:
         self._start(pending, self._expire(pending))
 
     async def undo(self, pending: PendingChange) -> bool:
-        """False: too late, it is being done or was done. Raises what restoring raises; then it can be tried again."""
+        """Cancels the change or restores the settings. Returns False if it is too late for that. Raises what restoring
+        raises; then it can be tried again."""
         if pending.task is None:
             return False
         if pending.restore is not None:
@@ -132,7 +133,7 @@ class PendingChanges:
         return True
 
     async def end(self) -> None:
-        """Called when the server stops: pending changes are not made, a change in progress is completed."""
+        """Drops the pending changes when the server stops, and waits for those in progress."""
         waiting = [one for one in self._pending.values() if one.task is not None]
         for one in list(self._pending.values()):
             self._forget(one)
@@ -152,7 +153,7 @@ class PendingChanges:
         task.add_done_callback(self._tasks.discard)
 
     def _forget(self, pending: PendingChange) -> None:
-        """Idempotent."""
+        """Removes the change, and cancels its timer. Idempotent."""
         if pending.task is not None:
             pending.task.cancel()
             pending.task = None

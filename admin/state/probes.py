@@ -46,7 +46,7 @@ class Probe(Generic[T]):
         self.last = last
 
     async def get(self) -> T:
-        """A new answer, if one is due and arrives soon; else the last one."""
+        """Returns a new answer, if one is due and arrives soon; else the last one."""
         now_ms = self._clock.now_ms()
         is_due = not 0 <= now_ms - self._started_ms < PROBE_INTERVAL_MS
         if is_due and (self._task is None or self._task.done()):
@@ -57,7 +57,7 @@ class Probe(Generic[T]):
         return self.last
 
     async def end(self) -> None:
-        """Called when the server stops. Idempotent."""
+        """Cancels a running query when the server stops. Idempotent."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -68,18 +68,18 @@ class Probe(Generic[T]):
 
 
 class HealthProbe:
-    """Whether store and cache respond. Belongs to one event loop."""
+    """Checks whether store and cache respond. Belongs to one event loop."""
 
     def __init__(self, engine: Engine, wait_s: float = WAIT_S, first_wait_s: float = FIRST_WAIT_S) -> None:
         self._engine = engine
         self._probe = Probe(self._query, engine.clock, "", wait_s, first_wait_s)
 
     async def problem(self) -> str:
-        """What did not respond at the last check, "" if everything did."""
+        """Returns what did not respond at the last check, "" if everything did."""
         return await self._probe.get()
 
     async def end(self) -> None:
-        """Called when the server stops. Idempotent."""
+        """Cancels a running check when the server stops. Idempotent."""
         await self._probe.end()
 
     async def _query(self) -> str:
@@ -91,21 +91,23 @@ class HealthProbe:
 
 
 class RemoteNodes(msgspec.Struct, frozen=True):
-    """The living nodes by data centre: none in a data centre = no heartbeats from it when the store was queried."""
+    """Lists the living nodes of each other data centre. An empty list means that the store had no heartbeats from
+    it."""
 
     nodes: Mapping[str, Sequence[Node]] = {}
     asked_ms: int = 0
 
 
 class LocatedNode(NamedTuple):
-    """A node and its data centre, "" if the store has only one; None = no heartbeats from any node there."""
+    """Pairs a node with its data centre, which is "" if the store has only one. `node` is None if no node there has a
+    heartbeat."""
 
     datacenter: str
     node: Node | None
 
 
 def locate_nodes(here: str, nodes: Sequence[Node], remote: RemoteNodes) -> list[LocatedNode]:
-    """The nodes of this data centre, then those of each other one."""
+    """Returns the nodes of this data centre, then those of each other one."""
     located = [LocatedNode(here, node) for node in nodes]
     for datacenter, far in remote.nodes.items():
         located += [LocatedNode(datacenter, node) for node in far] or [LocatedNode(datacenter, None)]
@@ -113,18 +115,20 @@ def locate_nodes(here: str, nodes: Sequence[Node], remote: RemoteNodes) -> list[
 
 
 class RemoteNodesProbe:
-    """The nodes of other data centres, from the heartbeats that the store replicates. Belongs to one event loop."""
+    """Finds the nodes of other data centres, from the heartbeats that the store replicates. Belongs to one event
+    loop."""
 
     def __init__(self, engine: Engine, wait_s: float = WAIT_S, first_wait_s: float = REMOTE_FIRST_WAIT_S) -> None:
         self._engine = engine
         self._probe = Probe(self._query, engine.clock, RemoteNodes(), wait_s, first_wait_s)
 
     async def get(self) -> RemoteNodes:
-        """As of the last time that the store answered. Empty, without a query, if it has only one data centre."""
+        """Returns the nodes as of the last time that the store answered. Empty, without a query, if it has only one
+        data centre."""
         return await self._probe.get() if self._engine.cluster.remote_datacenters else RemoteNodes()
 
     async def end(self) -> None:
-        """Called when the server stops. Idempotent."""
+        """Cancels a running query when the server stops. Idempotent."""
         await self._probe.end()
 
     async def _query(self) -> RemoteNodes:

@@ -37,8 +37,8 @@ LOSS_KEPT_MS = 3_600_000
 
 
 class Event(NamedTuple):
-    """A step in a message's history. `who`: the receiver, or the queue it was moved from; `until_ms`: until when it is
-    hidden; `other`: the queue it was moved to."""
+    """Describes a step in a message's history. `who`: the receiver, or the queue it was moved from; `until_ms`: until
+    when it is hidden; `other`: the queue it was moved to."""
 
     at_ms: int
     name: EventName
@@ -48,7 +48,7 @@ class Event(NamedTuple):
 
 
 class Receiver(NamedTuple):
-    """A receiver of a queue on this node."""
+    """Says when a client last received from a queue on this node, and how many messages it has got."""
 
     receiver_id: str
     last_ms: int
@@ -56,7 +56,7 @@ class Receiver(NamedTuple):
 
 
 class Loss(NamedTuple):
-    """Messages of a queue that expired on this node, with no pause of LOSS_KEPT_MS between them."""
+    """Counts the messages of a queue that expired on this node, with no pause of LOSS_KEPT_MS between them."""
 
     queue: QueueName
     messages: int
@@ -65,7 +65,8 @@ class Loss(NamedTuple):
 
 
 class _Call(msgspec.Struct, frozen=True, gc=False):
-    """Excluded from garbage collection, which would otherwise scan the whole ring."""
+    """Records one call in the ring. It is excluded from garbage collection, which would otherwise scan the whole
+    ring."""
 
     at_ms: int
     name: EventName
@@ -77,7 +78,8 @@ class _Call(msgspec.Struct, frozen=True, gc=False):
 
 
 class RecentEvents(NullListener):
-    """An `EventListener`. Belongs to one event loop."""
+    """Remembers this node's latest events in a ring buffer, as one of the engine's event listeners. It belongs to one
+    event loop."""
 
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
@@ -129,7 +131,7 @@ class RecentEvents(NullListener):
         self._add(EventName.MOVED, target, arrived, who=source.name)
 
     def history(self, queue: Queue, address: int) -> list[Event]:
-        """The last steps of a message in this queue, oldest first, as far as the ring has them."""
+        """Returns the last steps of a message in this queue, oldest first, as far as the ring has them."""
         found = [
             Event(call.at_ms, call.name, call.who, call.until_ms, call.other)
             for call in self._ring
@@ -138,7 +140,7 @@ class RecentEvents(NullListener):
         return found[-HISTORY_EVENTS_MAX:]
 
     def holders(self, queue: Queue, addresses: Sequence[int]) -> dict[int, tuple[str, int]]:
-        """Who received each of these last, and when, as far as the ring has them."""
+        """Returns who received each of these last, and when, as far as the ring has them."""
         wanted = set(addresses)
         found: dict[int, tuple[str, int]] = {}
         for call in reversed(self._ring):
@@ -151,11 +153,11 @@ class RecentEvents(NullListener):
         return found
 
     def receivers(self, queue: Queue) -> list[Receiver]:
-        """The receivers of the queue, latest first."""
+        """Returns the receivers of the queue, latest first."""
         return [Receiver(who, *seen) for who, seen in reversed(self._receivers.get(queue.uid, {}).items())]
 
     def list_losses(self) -> dict[int, Loss]:
-        """By uid, of the queues where messages have expired in the last LOSS_KEPT_MS."""
+        """Returns the losses of the queues where messages have expired in the last LOSS_KEPT_MS, by uid."""
         since_ms = self._clock.now_ms() - LOSS_KEPT_MS
         return {uid: loss for uid, loss in self._losses.items() if loss.last_ms > since_ms}
 

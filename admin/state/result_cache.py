@@ -26,7 +26,8 @@ class _Entry(NamedTuple):
 
 
 class ResultCache:
-    """Holds at most RESULTS_MAX results and BYTES_MAX bytes. Belongs to one event loop."""
+    """Caches the results of queries for a time in proportion to their cost. It holds at most RESULTS_MAX results and
+    BYTES_MAX bytes. Belongs to one event loop."""
 
     def __init__(self) -> None:
         self._entries = TLRUCache[Hashable, _Entry](
@@ -44,8 +45,8 @@ class ResultCache:
         is_fresh: bool,
         weigh: Callable[[T], int] = lambda result: 0,
     ) -> T:
-        """The cached result, or a new one if there is none or `is_fresh`. `weigh` returns the bytes of a result that
-        may be large. Raises what `compute` raises."""
+        """Returns the cached result, or a new one if there is none or `is_fresh`. `weigh` returns the bytes of a result
+        that may be large. Raises what `compute` raises."""
         if not is_fresh and (entry := self._entries.get(key)) is not None:
             return cast(T, entry.result)
         started_s = _now_s()

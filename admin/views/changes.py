@@ -17,7 +17,7 @@ EXPORTED_MAX = 50_000
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The newest matching lines; older ones by `skip`."""
+    """Shows the newest matching lines; older ones by `skip`."""
     context.viewer.check(MANAGE)
     query = _read_query(context)
     lines, is_more = await context.console.change_log.find(query, SHOWN_MAX)
@@ -36,7 +36,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
-    """As CSV."""
+    """Exports the matching lines as CSV."""
     context.viewer.check(MANAGE)
     lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id")
@@ -45,7 +45,7 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_jsonl(context: RequestContext) -> web.StreamResponse:
-    """As JSON lines, oldest first."""
+    """Exports the matching lines as JSON lines, oldest first."""
     context.viewer.check(MANAGE)
     lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     content = b"".join(msgspec.json.encode(line) + b"\n" for line in reversed(lines))

@@ -21,7 +21,7 @@ VERBS = {"purge": "PurgeQueue", "delete": "DeleteQueue"}
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The selected queues, or all that match the filter."""
+    """Asks the user to confirm the purge or deletion of the selected queues, or all that match the filter."""
     verb = context.query("do")
     verb = verb if verb in VERBS else "purge"
     context.viewer.check(VERBS[verb])
@@ -44,7 +44,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 def phrase(verb: str, names: list[str]) -> str:
-    """The text to type: the queue's name; for several queues, the action and their number."""
+    """Returns the text to type: the queue's name; for several queues, the action and their number."""
     return names[0] if len(names) == 1 else f"{verb} {counted(len(names), 'queue')}"
 
 
@@ -58,7 +58,7 @@ def _chosen(context: RequestContext) -> list[Queue]:
 
 
 async def _counts(context: RequestContext, chosen: Sequence[Queue]) -> list[Counts | None]:
-    """None = unknown: the cache does not respond, or does not have all of the queue."""
+    """Returns each queue's counts, or None where the cache does not respond or does not have all of the queue."""
     await fill(context.console.engine, chosen)
     summaries = await survey(context.console.engine, chosen)
     return [one.counts if one is not None and one.state.residency is Residency.READY else None for one in summaries]

@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 class DeadLetter(msgspec.Struct, frozen=True):
-    """A dead letter, as listed."""
+    """Holds a listed dead letter with its kind, its reason and its time of arrival."""
 
     found: Peeked
     kind: Kind
@@ -53,7 +53,7 @@ class DeadLetter(msgspec.Struct, frozen=True):
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
-    """Every dead-letter queue of the account, fullest first."""
+    """Lists every dead-letter queue of the account, fullest first."""
     choice = QueueListOptions(kind="dead_letter")
     queues = find(context.console.engine, context.account, choice)
     rows = await build_rows(context, queues[:QUEUES_MAX])
@@ -66,7 +66,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The page of a dead-letter queue; for any other queue, where its dead letters go."""
+    """Shows the page of a dead-letter queue; for any other queue, where its dead letters go."""
     queue = context.queue("PeekMessages")
     engine = context.console.engine
     sources = engine.registry.sources(queue, "", 50)
@@ -118,7 +118,8 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
 
 
 async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
-    """The dead letters that match the URL, among those that the page scans; and whether it leaves some unscanned."""
+    """Returns the dead letters that match the URL, among those that the page scans; and whether it leaves some
+    unscanned."""
     scanned, after = await _scan(context, queue)
     return await _matching(context, scanned), after is not None or read_cursor(context) is not None
 
@@ -155,7 +156,7 @@ async def _take_turns(items: Iterable[T], get_found: Callable[[T], Peeked]) -> A
 
 
 def _groups(context: RequestContext, scanned: list[DeadLetter]) -> list[tuple[Group, str]]:
-    """Each group with the address that shows only that group."""
+    """Returns each group with the address that shows only that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
     return [
         (one, context.here(page="", **{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
@@ -168,6 +169,6 @@ async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:
 
 
 def target_name(task: MoveTask) -> str:
-    """The target of a move, in words."""
+    """Returns the target of a move, in words."""
     name = name_of_arn(task.target_arn) if task.target_arn else None
     return name.name if name is not None else "where each came from"

@@ -11,7 +11,7 @@ _AUTH_PATHS = ("/login", "/log-out", "/log-out-everywhere")
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The form, or a redirect for users who need no login."""
+    """Shows the login form, or redirects a user who needs no login."""
     goal = resolve_next_path(context, context.query("next"))
     if context.is_logged_in:
         return redirect(goal)
@@ -21,12 +21,12 @@ async def show(context: RequestContext) -> web.StreamResponse:
 def form(
     context: RequestContext, *, next_path: str, user: str = "", error: str = "", status: int = 200
 ) -> web.StreamResponse:
-    """The form, with what was entered before, except for the password."""
+    """Renders the form, with what was entered before, except for the password."""
     return context.page("login.html", status=status, next=next_path, user=user, error=error)
 
 
 def resolve_next_path(context: RequestContext, wanted: str) -> str:
-    """Where to go after the login: one of our pages, or the overview."""
-    doors = [context.links.path(path) for path in _AUTH_PATHS]
-    is_fine = context.links.is_ours(wanted) and wanted.partition("?")[0] not in doors
+    """Returns where to go after the login: one of our pages, or the overview."""
+    auth_paths = [context.links.path(path) for path in _AUTH_PATHS]
+    is_fine = context.links.is_ours(wanted) and wanted.partition("?")[0] not in auth_paths
     return wanted if is_fine else context.links.to("/")

@@ -26,7 +26,7 @@ ID_LENGTH_MAX = 200
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The message; if it no longer exists, what is still known about it."""
+    """Shows the message; if it no longer exists, what is still known about it."""
     queue = context.queue("GetMessage")
     try:
         found = await _found(context, queue)
@@ -62,8 +62,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def show_journal(context: RequestContext) -> web.StreamResponse:
-    """The message's events in the event journal, even if it no longer exists; only on request, because it reads files.
-    A page of its own, or a part of the message's page."""
+    """Shows the message's events in the event journal, even if it no longer exists; only on request, because it reads
+    files. A page of its own, or a part of the message's page."""
     queue = context.queue("GetMessage")
     directory = context.console.about.journal
     address = context.parts["message"][:ID_LENGTH_MAX].lower()
@@ -75,7 +75,7 @@ async def show_journal(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_body(context: RequestContext) -> web.StreamResponse:
-    """The body unchanged, never displayed by a browser."""
+    """Returns the unchanged body as an attachment, which a browser never displays."""
     queue = context.queue("GetMessage")
     message = (await _found(context, queue)).message
     name = f"{queue.name}-{message.message_id}.txt"
@@ -83,7 +83,7 @@ async def download_body(context: RequestContext) -> web.StreamResponse:
 
 
 def send_params(url: str, message: Message) -> Params:
-    """SendMessage parameters that send the same message again."""
+    """Returns the SendMessage parameters that send the same message again."""
     params: dict[str, object] = {"QueueUrl": url, "MessageBody": message.body}
     if attributes := remove_failure(message.attributes):
         params["MessageAttributes"] = {

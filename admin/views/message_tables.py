@@ -32,8 +32,8 @@ _LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
-    """The first ROWS_MAX matching messages of the state, limited to BYTES_MAX and to the first SCAN_LIMIT messages.
-    The file's name says if a limit was reached."""
+    """Exports the first ROWS_MAX matching messages of the state, limited to BYTES_MAX and to the first SCAN_LIMIT
+    messages. The file's name says if a limit was reached."""
     queue = context.queue("PeekMessages")
     found, is_whole = await _found(context, queue, read_state(context))
     rows = await asyncio.to_thread(lambda: list(map(_row, found)))
@@ -41,7 +41,7 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_dead_letters_csv(context: RequestContext) -> web.StreamResponse:
-    """The matching dead letters among those that the page scans, with what it shows about each."""
+    """Exports the matching dead letters among those that the page scans, with what it shows about each."""
     queue = context.queue("PeekMessages")
     rows = []
     letters, is_more = await list_dead_letters(context, queue)

@@ -38,7 +38,7 @@ STATES = {State.READY: "Ready", State.IN_FLIGHT: "In flight", State.DELAYED: "De
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of one step. `after` "" = everything was scanned."""
+    """Holds the messages that one step of a scan has found. `after` is the next cursor, or "" at the end."""
 
     found: list[Peeked]
     scanned: int
@@ -49,7 +49,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The page, or (requested by its script) the next step's rows."""
+    """Shows the list of messages, or only the next step's rows if the page's script asks for them."""
     queue = context.queue("PeekMessages")
     state = read_state(context)
     key = (queue.storage_id, state, context.request.query_string)
@@ -106,7 +106,7 @@ def _without(name: str) -> dict[str, object]:
 
 
 def read_state(context: RequestContext) -> State:
-    """The state in the URL."""
+    """Returns the state in the URL."""
     text = context.query("state")
     return State(text) if text in tuple(State) else State.READY
 

@@ -22,7 +22,7 @@ _ENDS = {MoveStatus.COMPLETED: "done", MoveStatus.CANCELLED: "stopped", MoveStat
 
 
 class Move(msgspec.Struct, frozen=True, kw_only=True):
-    """A move or a job, for the list and for its page. `total` 0 = unknown."""
+    """Describes the progress of a move task or a console job in one form. `total` is 0 if it is unknown."""
 
     title: str
     path: str
@@ -43,7 +43,7 @@ class Move(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
-    """Newest first, running ones before those that have ended."""
+    """Lists the account's moves and jobs, newest first, running ones before those that have ended."""
     moves = [describe_job(context, job) for job in context.console.jobs.in_account(context.account)]
     engine = context.console.engine
     for queue in find(engine, context.account, QueueListOptions(kind="dead_letter", order="name")):
@@ -53,7 +53,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def show_task(context: RequestContext) -> web.StreamResponse:
-    """A move task's own page. Raises ResourceNotFound."""
+    """Shows a move task's own page. Raises ResourceNotFound."""
     task = context.console.engine.moves.get(context.query("handle"))
     if task is None or not context.viewer.sees(task.source.account):
         raise ResourceNotFound("There is no such move, or it ended long ago.")
@@ -66,12 +66,12 @@ async def show_task(context: RequestContext) -> web.StreamResponse:
 
 
 async def show_job(context: RequestContext) -> web.StreamResponse:
-    """A job's own page. Raises ResourceNotFound."""
+    """Shows a job's own page. Raises ResourceNotFound."""
     return context.page("move.html", move=describe_job(context, get_job(context)), snippets=[])
 
 
 def get_job(context: RequestContext) -> Job:
-    """The job that the path names. Raises ResourceNotFound."""
+    """Returns the job that the path names. Raises ResourceNotFound."""
     job = context.console.jobs.get(context.path_number("job"))
     if job is None or not context.viewer.sees(job.account):
         raise ResourceNotFound(
@@ -81,7 +81,7 @@ def get_job(context: RequestContext) -> Job:
 
 
 def describe_task(context: RequestContext, task: MoveTask) -> Move:
-    """A move task of the service."""
+    """Converts a move task of the service for display."""
     return Move(
         title=f"{task.source.name} to {target_name(task)}",
         path=context.links.to("/moves/task", handle=task.handle),
@@ -98,7 +98,7 @@ def describe_task(context: RequestContext, task: MoveTask) -> Move:
 
 
 def describe_job(context: RequestContext, job: Job) -> Move:
-    """A job of the console."""
+    """Converts a console job for display."""
     path = context.links.to(f"/moves/job/{job.number}")
     return Move(
         title=job.title,

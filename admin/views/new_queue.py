@@ -23,7 +23,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The form again, as it was entered."""
+    """Shows the form again, as it was entered."""
     values = {field: form.text(field) for field in _write_defaults()}
     return _page(context, values, name=form.text("name"), tags=form.text("tags"), error=str(error), status=422)
 
@@ -48,7 +48,7 @@ def _page(
 
 
 def form_parts(context: RequestContext) -> dict[str, object]:
-    """What the settings fields need besides their values."""
+    """Returns what the settings fields need besides their values."""
     queues = context.console.engine.registry.page(context.account, "", "", NAMES_MAX)
     return {
         "options": [(one, one.kind is SWITCH, write_hint(one)) for one in PLAIN],

@@ -27,7 +27,8 @@ from ..state.probes import locate_nodes
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
-    """One action, or one call of a layer. Times in seconds; upper bounds of histogram buckets."""
+    """Holds the counts and latencies of one action, or of one call to the cache or the store. Its percentiles are upper
+    bounds of histogram buckets."""
 
     name: str
     count: int
@@ -39,7 +40,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Share(NamedTuple):
-    """What one cache server holds: queues with a shard there, their share of all (0 to 1), and messages as last
+    """Counts what one cache server holds: queues with a shard there, their share of all (0 to 1), and messages as last
     sampled."""
 
     queues: int = 0
@@ -48,7 +49,7 @@ class Share(NamedTuple):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """This node's metrics since it started. Raises AccessDenied for other accounts than the server's own."""
+    """Shows this node's metrics since it started. Raises AccessDenied for other accounts than the server's own."""
     context.check_server_account()
     engine, metrics = context.console.engine, context.console.engine.metrics
     actions = sorted((_action(name, stats) for name, stats in metrics.calls.by_action.items()), key=_by_count)
@@ -99,7 +100,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def _shares(context: RequestContext) -> Mapping[str, Share]:
-    """What each cache server holds."""
+    """Returns what each cache server holds."""
     engine, cache_server = context.console.engine, context.console.about.cache_server
 
     async def count() -> Mapping[str, Share]:
@@ -120,8 +121,8 @@ async def _shares(context: RequestContext) -> Mapping[str, Share]:
 
 
 async def _servers(context: RequestContext) -> tuple[int, Mapping[str, ServerReport]]:
-    """The reports with the time they were requested. Requested rarely: each is a round trip to a server that may not
-    respond."""
+    """Returns the time of the cache servers' reports, and the reports. They are cached, since each is a round trip to a
+    server that may not respond."""
     ask = context.console.about.servers
     if ask is None:
         return context.now_ms, {}
@@ -134,14 +135,14 @@ async def _servers(context: RequestContext) -> tuple[int, Mapping[str, ServerRep
 
 
 async def _listed_servers(context: RequestContext) -> Mapping[str, ServerStatus]:
-    """The list of Redis servers, by name; empty unless the viewer may see it."""
+    """Returns the list of Redis servers, by name; empty unless the viewer may see it."""
     if not context.may("ListRedisServers"):
         return {}
     return {one.name: one for one in await list_servers(context.console.engine.cluster)}
 
 
 async def list_nodes(context: RequestContext) -> Sequence[Node] | None:
-    """All living nodes; None when they are unknown at the moment, or when there is only this one."""
+    """Returns all living nodes; None when they are unknown at the moment, or when there is only this one."""
     ask = context.console.about.nodes
     try:
         return await ask() if ask is not None else None

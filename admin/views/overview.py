@@ -31,7 +31,7 @@ TOP_MAX = 8
 
 
 class Traffic(msgspec.Struct, frozen=True, kw_only=True):
-    """Of all accounts together; rates cover the last minute."""
+    """Holds the node's rates over the last minute and its cache hit ratio, for all accounts together."""
 
     sent: float
     received: float
@@ -41,7 +41,8 @@ class Traffic(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Totals(msgspec.Struct, frozen=True, kw_only=True):
-    """Over all queues for the server's own account; for another, over its own queues, and without `traffic`."""
+    """Holds the overview's sums. They cover all queues for the server's own account. Another account gets those of its
+    own queues, and no `traffic`."""
 
     depth: Counts
     queues: int
@@ -50,7 +51,7 @@ class Totals(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The page: sampled figures, and current counts of the fullest queues."""
+    """Shows the page: sampled figures, and current counts of the fullest queues."""
     problem = await context.console.health.problem()
     nodes = await list_nodes(context)
     remote = await context.console.remote_nodes.get()
@@ -89,7 +90,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 def _first_steps(context: RequestContext) -> Snippets:
-    """For a user without queues: commands that create one and send a message through it."""
+    """Returns commands that create a queue and send a message through it, for a user who has none."""
     url = f"{context.endpoint}/{context.account}/hello"
     return snippets(
         context,
@@ -100,7 +101,7 @@ def _first_steps(context: RequestContext) -> Snippets:
 
 
 def compute_totals(context: RequestContext) -> Totals:
-    """As last sampled; nothing is counted for this."""
+    """Adds up the last sample, without counting any queue again."""
     engine = context.console.engine
     metrics = engine.metrics
     if not context.is_server_account:

@@ -27,7 +27,7 @@ _SOMEBODY = {"AWSAccountIds": ["111122223333"], "Actions": ["SendMessage"]}
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """A statement of the policy, as listed."""
+    """Describes a statement of the policy in one line of the list."""
 
     sid: str
     effect: str
@@ -35,7 +35,7 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The tester's result."""
+    """Says whether the policy allows the call that the user has tried, and why."""
 
     is_allowed: bool
     text: str
@@ -47,7 +47,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The page again, with the policy as it was entered, and the one that was first shown."""
+    """Shows the page again, with the policy as it was entered, and the one that was first shown."""
     queue = context.queue("GetQueueAttributes")
     return _page(context, queue, form, error=str(error), status=422)
 
@@ -64,7 +64,7 @@ async def check(context: RequestContext, form: Form) -> web.StreamResponse:
 
 
 async def check_access(context: RequestContext) -> web.StreamResponse:
-    """The tester's answer."""
+    """Shows whether the policy would allow the caller and the action in the URL."""
     queue = context.queue("GetQueueAttributes")
     return context.page("policy_verdict.html", verdict=_verdict(context, queue))
 
@@ -139,7 +139,7 @@ def _describe(statement: dict[str, object]) -> str:
 
 
 def write_policy(policy: str) -> str:
-    """The text that the form shows."""
+    """Returns the text that the form shows."""
     try:
         return json.dumps(json.loads(policy), indent=2, ensure_ascii=False) if policy else ""
     except (ValueError, RecursionError):

@@ -32,7 +32,7 @@ SOURCES_MAX = 50
 
 
 class Group(msgspec.Struct, frozen=True):
-    """A message group, or a tenant of a fair queue, among the scanned messages."""
+    """Counts the messages of a message group, or a tenant of a fair queue, among the scanned messages."""
 
     name: str
     ready: int
@@ -40,7 +40,7 @@ class Group(msgspec.Struct, frozen=True):
 
 
 class Times(msgspec.Struct, frozen=True):
-    """This holds how long a queue's messages took on this node: `recent` covers ten minutes, `buckets` all time."""
+    """Holds how long a queue's messages took on this node: `recent` covers ten minutes, `buckets` all time."""
 
     recent: dict[str, float]
     buckets: list[tuple[float, float | None, int, int]]
@@ -48,7 +48,7 @@ class Times(msgspec.Struct, frozen=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The page. Raises QueueDoesNotExist, AccessDenied."""
+    """Shows the overview of one queue. Raises QueueDoesNotExist, AccessDenied."""
     queue = context.queue("GetQueueAttributes")
     engine = context.console.engine
     await counts.fill(engine, [queue])
@@ -98,7 +98,7 @@ async def _state(context: RequestContext, queue: Queue) -> ShardState | None:
 
 
 async def _groups(context: RequestContext, queue: Queue) -> list[Group]:
-    """The largest groups among the first messages, GROUPS_SCANNED_MAX in each state. A pool has exact counts
+    """Returns the largest groups among the first messages, GROUPS_SCANNED_MAX in each state. A pool has exact counts
     instead, on its page of tenants."""
     if queue.pool is not None:
         return []

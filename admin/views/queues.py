@@ -36,7 +36,7 @@ PAGE_NUMBER_MAX = 1_000_000
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """One queue of the list. `counts` None = unknown: the cache does not respond, or has lost the queue."""
+    """Holds what the list shows of one queue. `counts` is None if the cache does not respond, or has lost the queue."""
 
     queue: Queue
     counts: Counts | None
@@ -56,7 +56,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The list, filtered, sorted and paged as the URL says."""
+    """Shows the list, filtered, sorted and paged as the URL says."""
     choice = read_options(context)
     found = find(context.console.engine, context.account, choice)
     page, pages = paged(found, context.number("page", 1, 1, PAGE_NUMBER_MAX), PER_PAGE)
@@ -79,7 +79,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def build_rows(context: RequestContext, chosen: Sequence[Queue]) -> list[Row]:
-    """The current state of the queues, requested together."""
+    """Builds rows from the current state of the queues, requested together."""
     summaries = await statistics.survey(context.console.engine, chosen)
     return [_build_row(context, queue, summary) for queue, summary in zip(chosen, summaries, strict=True)]
 
@@ -111,7 +111,7 @@ def _build_row(context: RequestContext, queue: Queue, summary: ShardSummary | No
 
 
 async def suggest(context: RequestContext) -> web.StreamResponse:
-    """Suggestions below the search field while typing."""
+    """Suggests matching queues while the user types in the search field."""
     text = context.query("q").strip()
     found = find(context.console.engine, context.account, QueueListOptions(text=text)) if text else []
     rows = [(queue, get_counts(context.console.engine, queue)) for queue in found[:FOUND_MAX]]
@@ -119,7 +119,7 @@ async def suggest(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
-    """The whole list, over all its pages, as CSV."""
+    """Exports the whole list, over all its pages, as CSV."""
     engine = context.console.engine
     head = ("name", "account", "type", "ready", "in_flight", "delayed", "oldest_s", "in_per_s", "out_per_s", "arn")
     lines = []
@@ -134,7 +134,7 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_toml(context: RequestContext) -> web.StreamResponse:
-    """The whole list as TOML for a server's configuration file."""
+    """Exports the whole list as TOML for a server's configuration file."""
     listed = find(context.console.engine, context.account, read_options(context))
     found = [queue for queue in listed if context.may_on_queue("GetQueueAttributes", queue)]
     content = as_toml(found, context.console.about.home)
@@ -142,7 +142,7 @@ async def download_toml(context: RequestContext) -> web.StreamResponse:
 
 
 def list_accounts(context: RequestContext) -> list[str]:
-    """The accounts that the viewer can choose from."""
+    """Returns the accounts that the viewer can choose from."""
     if not context.viewer.is_everywhere:
         return []
     accounts = filter(context.viewer.sees, context.console.engine.registry.list_accounts())
@@ -150,7 +150,7 @@ def list_accounts(context: RequestContext) -> list[str]:
 
 
 def _chips(context: RequestContext, choice: QueueListOptions) -> list[tuple[str, str]]:
-    """The active filters, each with the URL of the list without it."""
+    """Returns the active filters, each with the URL of the list without it."""
     chips = []
     if choice.text:
         chips.append((f"name has {choice.text}", context.here(q="", page="")))

@@ -13,18 +13,18 @@ from ..snippets import ELLIPSIS, snippets
 
 
 async def show_add(context: RequestContext) -> web.StreamResponse:
-    """Raises AccessDenied."""
+    """Shows the form that adds a Redis server. Raises AccessDenied."""
     return _render_add(context)
 
 
 async def retry_add(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The form again with the reason, and with the address unless it may hold a password. Raises AccessDenied."""
+    """Shows the form again with the reason, and with the address unless it may hold a password. Raises AccessDenied."""
     address = form.word("address")
     return _render_add(context, "" if "@" in address else address, str(error), 422)
 
 
 async def confirm_remove(context: RequestContext) -> web.StreamResponse:
-    """The server that the query names, and a text to type. Raises AccessDenied."""
+    """Shows the server that the query names, and a text to type. Raises AccessDenied."""
     context.check_server_account()
     name = context.query("server")
     return context.page(

@@ -45,6 +45,7 @@ class _Listing(NamedTuple):
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
+    """Shows the streaming audit's verdict, and lists the audits, drills and files in the reports directory."""
     context.check_server_account()
     directory = context.console.about.reports
     listing = _Listing([], [], [])
@@ -97,7 +98,7 @@ def _list(directory: Path) -> _Listing:
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """One report within the page: text as text, anything else in a frame of its own."""
+    """Shows one report within the page: text as text, anything else in a frame of its own."""
     name, content, content_type = await _read(context)
     is_text = content_type.startswith("text/plain") or content_type in ("application/json", "text/csv; charset=utf-8")
     text = content[:SHOWN_AS_TEXT_MAX].decode("utf-8", "replace") if is_text else ""
@@ -119,7 +120,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def _read_figures(context: RequestContext, name: str) -> bytes:
-    """The figures beside the report, or the report if it is the figures; empty if there are none."""
+    """Returns the figures beside the report, or the report if it is the figures; empty if there are none."""
     directory = context.console.about.reports
     beside = (PurePosixPath(name).parent / FIGURES).as_posix()
     found = await asyncio.to_thread(reports.read, directory, beside) if directory is not None else None
@@ -127,7 +128,7 @@ async def _read_figures(context: RequestContext, name: str) -> bytes:
 
 
 async def raw(context: RequestContext) -> web.StreamResponse:
-    """The file itself: displayed only in the page's frame, or downloaded."""
+    """Serves the file itself: displayed only in the page's frame, or downloaded."""
     name, content, content_type = await _read(context)
     if context.query("download"):
         return attachment(content, name.rpartition("/")[2], "application/octet-stream")

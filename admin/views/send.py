@@ -20,7 +20,7 @@ from .new_queue import NAMES_MAX
 
 
 class Fields(msgspec.Struct, frozen=True, kw_only=True):
-    """The contents of the form."""
+    """Holds the values of the send form, as they are shown or were entered."""
 
     body: str = ""
     attributes: list[tuple[str, str, str]]
@@ -35,13 +35,13 @@ class Fields(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """The empty form."""
+    """Shows the empty form."""
     queue = context.queue("SendMessage")
     return _page(context, queue, Fields(attributes=write_attributes(None), target=queue.name))
 
 
 async def edit(context: RequestContext) -> web.StreamResponse:
-    """The form, filled with an existing message."""
+    """Shows the form, filled with an existing message."""
     queue = context.queue("ResendMessage")
     context.queue("GetMessage")
     message = (await find(context.console.engine, queue, context.parts["message"][:200])).message
@@ -58,8 +58,8 @@ async def edit(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The form again, as it was entered, without what was sent; the form for a new message if the original no longer
-    exists."""
+    """Shows the form again, as it was entered, without what was sent; the form for a new message if the original no
+    longer exists."""
     queue = context.queue("SendMessage")
     rest = "\n".join(error.rest) if isinstance(error, PartlySent) else form.text("lines")
     fields = Fields(
@@ -84,7 +84,7 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
 def _page(
     context: RequestContext, queue: Queue, fields: Fields, *, original: str = "", error: str = "", status: int = 200
 ) -> web.StreamResponse:
-    """`original`: the ID of the message being edited, "" = a new one."""
+    """Renders the form. `original` is the ID of the message being edited, or "" for a new one."""
     names = [one.name for one in context.console.engine.registry.page(queue.account, "", "", NAMES_MAX)]
     return context.page(
         "send.html",

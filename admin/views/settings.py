@@ -24,8 +24,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The form again, as it was entered, with the values that it first showed: trying again does not undo what others
-    have changed in the meantime."""
+    """Shows the form again, as it was entered, with the values that it first showed: trying again does not undo what
+    others have changed in the meantime."""
     queue = context.queue("GetQueueAttributes")
     values = {field: form.text(field) for field in write_editable(queue)}
     return _page(context, queue, values, keep_shown(form), error=str(error), status=422)

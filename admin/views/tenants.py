@@ -31,7 +31,7 @@ _BACKLOG_BYTES = 300
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
-    """A page of tenants. A search for a zone's name leads to its tenant. Raises QueueDoesNotExist, AccessDenied,
+    """Shows a page of tenants. A search for a zone's name leads to its tenant. Raises QueueDoesNotExist, AccessDenied,
     CacheUnavailable."""
     queue = context.queue("ListTenants")
     if queue.pool is None:
@@ -60,17 +60,18 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """A tenant, with a page of its zones. One without messages is shown too, so that it can be limited in advance."""
+    """Shows a tenant, with a page of its zones. One without messages is shown too, so that it can be limited in
+    advance."""
     return await _tenant_page(context)
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The tenant's page again, with the limits as they were entered."""
+    """Shows the tenant's page again, with the limits as they were entered."""
     return await _tenant_page(context, form, str(error))
 
 
 async def confirm_purge(context: RequestContext) -> web.StreamResponse:
-    """What a purge of the tenant or zone would delete, and a text to type."""
+    """Shows what a purge of the tenant or zone would delete, and a text to type."""
     queue = context.queue("PurgeZone")
     if queue.pool is None:
         return _not_a_pool(context, queue)
@@ -112,7 +113,7 @@ async def _tenant_page(context: RequestContext, refused: Form | None = None, err
 
 
 async def _rank(context: RequestContext, queue: Queue, prefix: str) -> tuple[list[Backlog], bool, int]:
-    """As `rank_tenants`, with the time of the count."""
+    """Returns the result of `rank_tenants`, which refreshes share, and the time of the count."""
     engine = context.console.engine
 
     async def count() -> tuple[list[Backlog], bool, int]:

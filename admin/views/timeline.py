@@ -21,7 +21,7 @@ PAGE_SIZE = 50
 
 
 class Timeline(NamedTuple):
-    """What `timeline.html` shows."""
+    """Holds the columns, notable windows and messages that `timeline.html` shows of a period."""
 
     period: Period
     is_chosen: bool
@@ -35,7 +35,7 @@ class Timeline(NamedTuple):
 
 
 def build_timeline(context: RequestContext, statement: Statement) -> Timeline:
-    """The chosen period, or the whole statement if the choice is invalid or lies outside it."""
+    """Lays out the chosen period, or the whole statement if the choice is invalid or lies outside it."""
     whole = select_all(statement)
     from_ms = max(context.number("from", 0, 0, NUMBER_MAX), whole.from_ms)
     until_ms = min(context.number("until", 0, 0, NUMBER_MAX), whole.until_ms)

@@ -37,13 +37,15 @@ _ROW_BYTES = 400
 
 
 class Row(NamedTuple):
+    """Holds what the list shows of a topic, so that the whole topic need not be cached."""
+
     key: TopicName
     is_fifo: bool
     subscription_count: int
 
 
 async def show_all(context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None) -> web.StreamResponse:
-    """The account's topics. Raises what the store raises."""
+    """Lists the account's topics. Raises what the store raises."""
     engine = context.console.engine
 
     async def read() -> list[Row]:
@@ -61,7 +63,8 @@ async def show_all(context: RequestContext, form: Form = _EMPTY, error: CqsError
 
 
 async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None) -> web.StreamResponse:
-    """Figures, subscriptions and attributes. Raises as `find_topic`, like the other pages of a topic."""
+    """Shows the topic's figures, subscriptions and attributes. Raises as `find_topic`, like the other pages of a
+    topic."""
     topic, engine = (await find_topic(context, *READING)).topic, context.console.engine
     by_queue = sorted(topic.subscriptions, key=lambda one: one.endpoint)
     rows, pages = paged(by_queue, context.number("page", 1, 1, len(by_queue)), PAGE_SIZE)
@@ -76,7 +79,7 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
 async def show_subscription(
     context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None
 ) -> web.StreamResponse:
-    """The subscription `id`, with its filter and a webhook's delivery policy to edit."""
+    """Shows the subscription `id`, with its filter and a webhook's delivery policy to edit."""
     topic = (await find_topic(context, *READING)).topic
     subscription = topic.find_subscription(context.query("id"))
     now = write_fields(subscription) if subscription else {}
@@ -87,7 +90,7 @@ async def show_subscription(
 
 
 async def show_kept(context: RequestContext) -> web.StreamResponse:
-    """The kept copies of the subscription `id`. Also raises what `Recovery` raises."""
+    """Lists the kept copies of the subscription `id`. Also raises what `Recovery` raises."""
     topic = (await find_topic(context, *READING)).topic
     subscription, kept = topic.find_subscription(context.query("id")), None
     if subscription is not None:
@@ -104,7 +107,7 @@ async def show_publish(
     published: Published | None = None,
     matches: Sequence[Subscription] | None = None,
 ) -> web.StreamResponse:
-    """The form as it was entered; beside it, what became of the message, or whom it would reach."""
+    """Shows the form as it was entered; beside it, what became of the message, or whom it would reach."""
     topic = (await find_topic(context, *READING)).topic
     values = {"published": published, "matches": matches, "reported_max": REPORTED_MAX}
     return _page(context, "publish.html", form, error, topic, attributes=typed_attributes(form), kinds=KINDS, **values)
@@ -115,7 +118,7 @@ async def confirm_delete(context: RequestContext) -> web.StreamResponse:
 
 
 def write_fields(subscription: Subscription) -> dict[str, str]:
-    """The fields of its form, as a browser returns them."""
+    """Returns the fields of the subscription's form, as a browser sends them back."""
     is_on_body = subscription.is_body_filtered and not subscription.has_leftover_scope
     scope = "MessageBody" if is_on_body else "MessageAttributes"
     fields = {"FilterPolicy": subscription.filter_policy, "FilterPolicyScope": scope}

@@ -27,7 +27,7 @@ ROLES = (
 
 
 class UserWithKeys(msgspec.Struct, frozen=True):
-    """A user with its keys."""
+    """Pairs a user with the access keys that sign as that user."""
 
     user: User
     keys: tuple[AccessKey, ...]
@@ -38,25 +38,25 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry_add(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The list again, with what was entered except for the password."""
+    """Shows the list again, with what was entered except for the password."""
     return await _list(context, form, str(error), 422)
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """One user. Raises NoSuchIdentity."""
+    """Shows one user. Raises NoSuchIdentity."""
     return await render_user(context, context.parts["user"])
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The user's page again, with the reason why nothing was done."""
+    """Shows the user's page again, with the reason why nothing was done."""
     return await render_user(context, context.parts["user"], error=str(error), status=422, form=form)
 
 
 async def render_user(
     context: RequestContext, name: str, *, error: str = "", status: int = 200, form: Form | None = None
 ) -> web.StreamResponse:
-    """One user; with the secret of a key that was just created. Raises NoSuchIdentity when the viewer may not see the
-    user."""
+    """Renders the page of one user; with the secret of a key that was just created. Raises NoSuchIdentity when the
+    viewer may not see the user."""
     person = await find_user(context, name)
     policy, form = person.user.policy, form if form and form.has("policy") else Form([])
     return context.page(
@@ -78,8 +78,8 @@ async def render_user(
 
 
 async def find_user(context: RequestContext, name: str) -> UserWithKeys:
-    """A user whom the viewer may manage: of the viewer's own account, or of any account for administrators of the home
-    account. Raises NoSuchIdentity, with the same text for a user who does not exist."""
+    """Returns a user whom the viewer may manage: of the viewer's own account, or of any account for administrators of
+    the home account. Raises NoSuchIdentity, with the same text for a user who does not exist."""
     context.viewer.check(MANAGE)
     found = [one for one in await _list_users(context) if one.user.name == name]
     if not found:
@@ -132,6 +132,6 @@ def _snippets(context: RequestContext, name: str) -> Snippets:
 
 
 def _command(context: RequestContext, words: str) -> str:
-    """A command to run where the server's data is."""
+    """Returns a command to run where the server's data is."""
     data = context.console.about.data
     return f"cqs {words}" + (f" --data-dir {shlex.quote(data)}" if data else "")

@@ -16,7 +16,8 @@ JOBS_SHOWN = 500
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """Raises QueueDoesNotExist, AccessDenied, CacheUnavailable, StoreUnavailable."""
+    """Shows the pool's workers and their running jobs, the oldest job first. Raises QueueDoesNotExist, AccessDenied,
+    CacheUnavailable, StoreUnavailable."""
     queue = context.queue("PeekMessages")
     try:
         source = context.queue_named(QueueName(queue.account, QUEUE), "PeekMessages")
