@@ -28,7 +28,7 @@ import structlog
 from cqs.auth.encryption import Cipher, parse_master_key
 from cqs.changes.log import FOLDER, ChangeLog
 from cqs.client import CallFailed
-from cqs.client.options import find_endpoint
+from cqs.client.options import find_endpoint, split_endpoints
 from cqs.clock import SystemClock
 from cqs.commands.endpoint import client_of
 from cqs.commands.options import load_settings
@@ -114,7 +114,12 @@ def _checks_signatures(server: _Endpoint) -> bool:
     return True
 
 
-def _is_private(url: str) -> bool:
+def _is_private(endpoints: str) -> bool:
+    """Tells whether nobody else can read a call, whichever of these endpoints it fails over to."""
+    return all(map(_is_private_url, split_endpoints(endpoints)))
+
+
+def _is_private_url(url: str) -> bool:
     parts = urlsplit(url)
     address = parse_address(parts.hostname or "")
     return parts.scheme == "https" or parts.hostname == "localhost" or (address is not None and address.is_loopback)

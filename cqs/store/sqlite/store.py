@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from msgspec.structs import replace
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import StoreUnavailable
+from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.damage import Damage
@@ -182,6 +183,8 @@ class SqliteStore:
     async def _find_stored(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
         """Returns which of the claimed addresses were stored: a claim is written in its message's commit, and outlives
         the message."""
+        with suppress(CqsError):  # The append of a caller who has left may be under way, so this waits for it.
+            await self.executors.commits.submit(Leases(()))
         return await self.executors.read(lambda db: sql.present(db, "claims", storage_id, addresses))
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
