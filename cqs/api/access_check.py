@@ -27,7 +27,7 @@ _OPEN = ' That is with auth = "signed"; a server with auth = "open" checks nothi
 
 
 class Resources(NamedTuple):
-    """A server's queues and topics. `region`: that of new ones."""
+    """Looks up a server's queues and topics for an access check. `region` is the region of new ones."""
 
     mode: Mode
     region: str
@@ -42,7 +42,7 @@ def read_engine(engine: Engine, mode: Mode) -> Resources:
 
 
 def read_backend(backend: Backend, config: Config) -> Resources:
-    """For a command."""
+    """Returns the resources as the store has them, for a command that runs without a server."""
 
     async def find_queue(key: QueueName) -> Queue | None:
         return next((one for one in (await backend.read_catalog()).queues if one.key == key), None)
@@ -56,7 +56,8 @@ def read_backend(backend: Backend, config: Config) -> Resources:
 async def explain_access(
     resources: Resources, user: UserEntry, request: CheckAccessRequest, home: str, now_ms: int
 ) -> CheckAccessResult:
-    """Raises IdentityError for a malformed question, StoreUnavailable."""
+    """Returns whether the user may perform the action, and the reason. Raises IdentityError for a malformed question,
+    StoreUnavailable."""
     named = _RESOURCE.fullmatch(request.resource)
     if named is None:
         raise IdentityError(f"{request.resource[:100]!r} is neither the name nor the ARN of a queue or topic, nor *.")
@@ -89,7 +90,7 @@ async def explain_access(
 
 
 def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
-    """The service of its resource, and its row."""
+    """Returns the service of the named action's resource, and the action's row."""
     prefix, _, name = text.lower().rpartition(":")
     rows = SNS if prefix == "sns" or (service_of_arn == "sns" and name in map(str.lower, SNS)) else ACTIONS
     row = next((one for one in rows.values() if one.name.lower() == name), None)
@@ -102,7 +103,7 @@ def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
 
 
 async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, home: str) -> str:
-    """Raises AccessDenied, QueueDoesNotExist."""
+    """Returns why the call is allowed. Raises AccessDenied, QueueDoesNotExist."""
     _, _, service, region, account, name = arn.split(":")
     mode, policy = Mode.ENFORCED if resources.mode is Mode.ENFORCED else Mode.SIGNED, ""
     by_role = f"The role {caller.role.value} allows {row.name}"

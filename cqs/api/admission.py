@@ -37,7 +37,8 @@ _NAME_LENGTH_MAX = 300
 
 
 class Admission:
-    """Belongs to one event loop. `shed_count`: calls since the start."""
+    """Bounds the memory of calls in progress, by making further calls wait or shedding them. Belongs to one event loop.
+    `shed_count` counts the calls shed since the start."""
 
     def __init__(
         self, requests_bytes_max: int = 256_000_000, answers_bytes_max: int = 256_000_000, burst_s: float = 5.0
@@ -53,7 +54,7 @@ class Admission:
         return self.calls.waiting_count + self.answers.waiting_count
 
     def create_permit(self, account: str, action: Action, given: Shape) -> Permit:
-        """The call's permit, which is empty."""
+        """Returns the call's permit, which is empty."""
         target = (
             getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
         )
@@ -61,7 +62,7 @@ class Admission:
         return Permit(self.answers if action.admission in ("poll", "page") else self.calls, key)
 
     async def reserve_page(self, key: Hashable) -> Permit:
-        """Room to read a page of messages outside the API; the caller releases it. Raises Overloaded."""
+        """Reserves room to read a page of messages outside the API; the caller releases it. Raises Overloaded."""
         permit = Permit(self.answers, key)
         try:
             if not permit.try_acquire(PEEK_BYTES):
@@ -72,8 +73,8 @@ class Admission:
         return permit
 
     async def wait(self, permit: Permit, size: int, request_bytes: int) -> None:
-        """As `Permit.wait`, but raises at once if too many bytes of requests wait. `request_bytes`: those that count
-        towards the memory for requests."""
+        """Waits until the permit has this size, as `Permit.wait` does, but raises Overloaded at once if too many bytes
+        of requests wait. `request_bytes` are those that count towards the memory for requests."""
         is_full = self._waiting_bytes + request_bytes > self._waiting_bytes_max
         if request_bytes and is_full and self.calls.has_line(permit.key):
             raise Overloaded
@@ -85,7 +86,7 @@ class Admission:
 
 
 def weigh(action: Action, given: Shape, request_bytes: int) -> int:
-    """The size that a call's permit must have before the call begins."""
+    """Returns the size that a call's permit must have before the call begins."""
     if action.admission == "poll":
         return 0
     if action.admission == "page":
@@ -95,4 +96,5 @@ def weigh(action: Action, given: Shape, request_bytes: int) -> int:
 
 
 def weigh_entries(request_bytes: int, count: int) -> int:
+    """Returns the size of the permit for requests with so many bytes and messages."""
     return request_bytes + count * ENTRY_BYTES

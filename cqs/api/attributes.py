@@ -32,8 +32,8 @@ NAMES = frozenset({_ALL, *ATTRIBUTES, *FACTS, *COUNTS})
 
 
 def parse_changes(attributes: Mapping[str, str]) -> dict[str, object]:
-    """The fields of Settings that the attributes set. Raises InvalidAttributeName for one that does not exist or can
-    only be read, InvalidAttributeValue or InvalidParameterValue for a value out of its form or range."""
+    """Returns the fields of Settings that the attributes set. Raises InvalidAttributeName for one that does not exist
+    or can only be read, InvalidAttributeValue or InvalidParameterValue for a value out of its form or range."""
     changes: dict[str, object] = {}
     for name, text in attributes.items():
         option = ATTRIBUTES.get(name)
@@ -46,7 +46,7 @@ def parse_changes(attributes: Mapping[str, str]) -> dict[str, object]:
 
 
 def expand_names(asked: Iterable[str]) -> frozenset[str]:
-    """The attributes asked for, with All expanded. Raises InvalidAttributeName for one that does not exist."""
+    """Returns the attributes asked for, with All expanded. Raises InvalidAttributeName for one that does not exist."""
     names = frozenset(asked)
     for name in names - NAMES:
         raise InvalidAttributeName.unknown(name)
@@ -58,7 +58,8 @@ def needs_counts(names: frozenset[str]) -> bool:
 
 
 def read(queue: Queue, names: frozenset[str], counts: Counts) -> dict[str, str]:
-    """The texts of the named attributes; what is not set, or does not apply to the queue's type, is left out."""
+    """Returns the texts of the named attributes; what is not set, or does not apply to the queue's type, is left
+    out."""
     texts = {name: _write(option, queue.settings) for name, option in ATTRIBUTES.items() if name in names}
     texts.update((name, fact(queue)) for name, fact in FACTS.items() if name in names)
     texts.update((name, count(counts)) for name, count in COUNTS.items() if name in names)
@@ -66,7 +67,8 @@ def read(queue: Queue, names: frozenset[str], counts: Counts) -> dict[str, str]:
 
 
 def _write(option: QueueAttribute, settings: Settings) -> str:
-    """The period of a KMS key is reported only when it was set or is in effect."""
+    """Returns the text of an attribute, or "" if it is not reported. The period of a KMS key is reported only when it
+    was set or is in effect."""
     if option.field == "kms_reuse_s" and not settings.kms_key_id and settings.kms_reuse_s == Settings().kms_reuse_s:
         return ""
     return option.kind.write(getattr(settings, option.field)) if option.suits(is_fifo=settings.is_fifo) else ""

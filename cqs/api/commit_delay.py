@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class _Writes:
-    """Of one queue."""
+    """Counts the writes of one queue, and holds its current delay."""
 
     running: int = 0
     succeeded: int = 0
@@ -32,7 +32,8 @@ class _Writes:
 
 
 class CommitDelay:
-    """Belongs to one event loop."""
+    """Times each queue's writes, and derives from that how long its sends wait to be batched. Belongs to one event
+    loop."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -40,11 +41,12 @@ class CommitDelay:
         self._succeeded = 0
 
     def get_s(self, queue_uid: int) -> float:
+        """Returns how long the queue's sends should wait now, which is 0 unless a write of it is under way."""
         own = self._by_uid.get(queue_uid)
         return own.delay_s if own is not None and own.running else 0.0
 
     async def observe(self, queue_uid: int, write: Awaitable[T]) -> T:
-        """Awaits a send or a delete of the queue."""
+        """Awaits a send or a delete of the queue, and updates the queue's delay if it succeeds."""
         if (own := self._by_uid.get(queue_uid)) is None:
             if len(self._by_uid) >= QUEUES_MAX:
                 self._by_uid.clear()

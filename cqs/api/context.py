@@ -33,7 +33,7 @@ _SCOPE = re.compile(rb"Credential=[^/,\s]*/[0-9]{8}/([a-z0-9-]{1,32})/")
 
 
 def get_queue(engine: Engine, access: Access, caller: Caller, action: str, url: str) -> Queue | None:
-    """The queue of a QueueUrl, if the URL names its account and this node knows the queue; otherwise None, and
+    """Returns the queue of a QueueUrl, if the URL names its account and this node knows the queue; otherwise None, and
     `Context.queue` looks further. Raises what access control raises."""
     name = urls.parse_queue_url(url)
     queue = None if name is None else engine.registry.get(name)
@@ -43,8 +43,8 @@ def get_queue(engine: Engine, access: Access, caller: Caller, action: str, url: 
 
 
 class Context(msgspec.Struct, gc=False):
-    """Belongs to one request. An action sets `undelivered` when it must know that its answer did not reach the
-    client."""
+    """Gives an action the engine and the caller of one request, and finds and authorizes its queues. An action sets
+    `undelivered` when it must know that its answer did not reach the client."""
 
     engine: Engine
     access: Access
@@ -61,13 +61,13 @@ class Context(msgspec.Struct, gc=False):
     """What `undelivered` keeps in memory."""
 
     async def queue(self, url: str) -> Queue:
-        """The queue of a QueueUrl. Raises QueueDoesNotExist, what access control raises, and StoreUnavailable when the
-        queue is unknown here and the store does not answer."""
+        """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises QueueDoesNotExist, what
+        access control raises, and StoreUnavailable when the queue is unknown here and the store does not answer."""
         queue = get_queue(self.engine, self.access, self.caller, self.action, url)
         return await self.queue_named(self.resolve_name(url)) if queue is None else queue
 
     def resolve_name(self, url: str) -> QueueName:
-        """Which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no
+        """Returns which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no
         account, or in open mode one that is not twelve digits. Raises QueueDoesNotExist."""
         name = urls.parse_queue_url(url)
         if name is not None:
@@ -80,8 +80,9 @@ class Context(msgspec.Struct, gc=False):
         return QueueName(self.caller.account, own)
 
     async def queue_named(self, name: QueueName) -> Queue:
-        """As `queue`. With `auto_create`, an action that uses a missing queue creates it, unless the request says
-        `X-CQS-Auto-Create: false`, as those of the `cqs` commands do."""
+        """Returns the queue of this name, with the checks and errors of `queue`. With `auto_create`, an action that
+        uses a missing queue creates it, unless the request says `X-CQS-Auto-Create: false`, as those of the `cqs`
+        commands do."""
         try:
             queue = await self.engine.coherence.registry_sync.find(name)
         except QueueDoesNotExist:
@@ -93,8 +94,9 @@ class Context(msgspec.Struct, gc=False):
         return queue
 
     async def _create(self, name: QueueName) -> Queue:
-        """Raises QueueDoesNotExist if the caller may not create it, or nobody can. A FIFO queue deduplicates by
-        content, so that it accepts sends with and without a deduplication id."""
+        """Creates a missing queue for `auto_create`. Raises QueueDoesNotExist if the caller may not create it, or
+        nobody can. A FIFO queue deduplicates by content, so that it accepts sends with and without a deduplication
+        id."""
         changes: dict[str, object] = {}
         if name.name.endswith(FIFO_SUFFIX):
             changes = {"is_fifo": True, "is_content_dedup": True}
@@ -106,16 +108,17 @@ class Context(msgspec.Struct, gc=False):
         return await self.engine.coherence.registry_sync.find(name)
 
     def plan_queue(self, name: QueueName) -> Queue:
-        """A stand-in for authorizing a queue that this call would create."""
+        """Returns a stand-in for authorizing a queue that this call would create."""
         region = self.engine.tuning.region
         return Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
 
     def build_arn(self, service: str, name: str) -> str:
-        """Of a queue or topic that this call would create."""
+        """Returns the ARN of a queue or topic that this call would create."""
         return f"arn:aws:{service}:{self.engine.tuning.region}:{self.caller.account}:{name}"
 
     async def authorize_named(self, action: str, arn: str) -> None:
-        """For a queue that a restricted user's call only names, and that need not exist. Raises AccessDenied."""
+        """Checks the action for a queue that a restricted user's call only names, and that need not exist. Raises
+        AccessDenied."""
         name = name_of_arn(arn) if self.caller.policy else None
         if name is not None and name.account == self.caller.account:  # The action refuses any other.
             queue = await self.engine.coherence.registry_sync.read_current(name)
@@ -135,8 +138,7 @@ class Context(msgspec.Struct, gc=False):
         return await self.engine.change_log.record(actor, action, work)
 
     def confirm(self, queue: Queue) -> None:
-        """Returns when a call that has waited may continue. Raises what a new call by the same caller would raise
-        now."""
+        """Authorizes a call again after it has waited. Raises what a new call by the same caller would raise now."""
         caller = self.access.renewed(self.caller)
         if caller.policy and not self.caller.policy:  # Until now, nobody may have needed the circumstances.
             now = self.proxies.read_circumstances(self.request, self.head, self.engine.clock.now_ms() // 1_000)
@@ -145,7 +147,7 @@ class Context(msgspec.Struct, gc=False):
         self.access.authorize(caller, self.action, self.engine.registry.get(queue.key) or queue)
 
     def may_see_server(self) -> bool:
-        """Whether the answer may describe the server as a whole."""
+        """Returns whether the answer may describe the server as a whole."""
         try:
             self.access.authorize_server(self.caller, self.action)
         except AccessDenied:
@@ -153,14 +155,14 @@ class Context(msgspec.Struct, gc=False):
         return True
 
     def read_region(self) -> str:
-        """The region that the Authorization header is signed for, unverified; "" if it names none."""
+        """Returns the region that the Authorization header is signed for, unverified; "" if it names none."""
         scope = _SCOPE.search(self.head.get(b"authorization", b""))
         return "" if scope is None else scope[1].decode()
 
     def name_producer(self, queue: Queue) -> str:
-        """Who sends to this queue; "" for a queue without a layout, which has no use for it."""
+        """Returns who sends to this queue; "" for a queue without a layout, which has no use for it."""
         return "" if queue.layout is None else name_producer(self.caller, self.request, self.head, self.proxies)
 
     def queue_url(self, queue: Queue) -> str:
-        """The queue's URL for this client."""
+        """Returns the queue's URL for this client."""
         return urls.build_queue_url(self.base_urls.of(self.head), queue)

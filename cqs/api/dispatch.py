@@ -83,7 +83,7 @@ class FailureLog:
         self._write("request_failed", type(error).__name__, error, request_id=request_id, action=action)
 
     def log_pipeline_failure(self, error: Exception, step: str, action: str) -> None:
-        """As `log`, for an unexpected error at that step of the pipeline."""
+        """Logs an unexpected error at that step of the pipeline, as `log` does."""
         self._write("pipeline_failed", f"{step} {type(error).__name__}", error, step=step, action=action)
 
     def _write(self, event: str, kind: str, error: Exception, **fields: str) -> None:
@@ -95,7 +95,7 @@ class FailureLog:
         _log.error(event, **fields, exc_info=error, **more)
 
     def log_hint(self, error: SqsError, request_id: str, action: str) -> None:
-        """SDKs show only the text of an error, so its hint is logged."""
+        """Logs the hint of an error, since SDKs show only its text."""
         if not self._lines.take(type(error).__name__, self._clock.now_ms()):
             text, hint = error.text[:HINT_BYTES_MAX], error.hint[:HINT_BYTES_MAX]
             _log.info("request_refused", request_id=request_id, action=action, text=text, hint=hint)
@@ -126,22 +126,23 @@ _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
 
 class Successor(Protocol):
-    """Whoever takes the calls that a dispatcher can't serve."""
+    """Takes the calls that a dispatcher can't serve, as on the standby of a pair."""
 
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
-        """Why that one does not serve at this instant; "" = it does."""
+        """Returns why the dispatcher does not serve at this instant, or "" if it does."""
 
     async def pass_on(self, request: Request, refusal: str, waited_s: float, outlasts_client: bool) -> Reply:
-        """`outlasts_client`: a server would carry the call out although its client has closed the connection. Raises
-        ServiceUnavailable."""
+        """Has the active server answer the request. `outlasts_client` means that a server would carry the call out
+        although its client has closed the connection. Raises ServiceUnavailable."""
 
 
 async def _do_nothing() -> None:
-    """Nothing is outdated."""
+    """Stands in for `catch_up` where access keys can't be outdated."""
 
 
 class Dispatcher:
-    """Answers requests. All connections of a process share one."""
+    """Answers API requests: authenticates, decodes and admits each, runs its action, and encodes the reply. All
+    connections of a process share one."""
 
     def __init__(
         self,
@@ -188,7 +189,8 @@ class Dispatcher:
         self._is_strict = is_strict
 
     def check(self, request: Request, head: Head, family: Family) -> Caller:
-        """The checks that need nothing of the body's meaning. Returns who calls. If it raises, nothing was counted."""
+        """Runs the checks that need no decoded body: origin, method, whether this server serves, signature and rate
+        limit. Returns who calls. If it raises, nothing was counted."""
         self.origins.check(head, request.method)
         if request.method not in (b"POST", b"GET"):
             raise MethodNotAllowed
@@ -216,7 +218,8 @@ class Dispatcher:
         return None if row.admission == "urgent" else self.admission.create_permit(caller.account, row, given)
 
     async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
-        """`caller`: what `check` returned, if the request has passed it. Never raises, except when cancelled."""
+        """Serves one request, and returns its result or its error as a reply. `caller` is what `check` returned, if the
+        request has passed it. Never raises, except when cancelled."""
         head = index_headers(request.headers) if request.head is None else request.head
         started_ns = perf_counter_ns() - request.waited_ms * 1_000_000
         family, codec = negotiate(request, head, self._is_strict)
@@ -285,19 +288,20 @@ class Dispatcher:
     def create_context(
         self, request: Request, head: Head, caller: Caller, action: str, permit: Permit | None = None
     ) -> Context:
+        """Builds the context in which an action serves this request."""
         engine, client = self.engine, request.client
         return Context(
             engine, self.access, self._base_urls, action, caller, head, client, request, self._proxies, permit
         )
 
     def add_view(self, reply: Reply) -> Reply:
-        """For a successful call with the header VIEW."""
+        """Adds the version of the cluster's list of nodes to the reply, for a successful call with the header VIEW."""
         if self._view is None:
             return reply
         return msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
 
     def may_pass_on(self, error: Exception, action: str) -> bool:
-        """Whether a call with this error goes to the successor. `action` "" = it has not begun."""
+        """Returns whether a call with this error goes to the successor. `action` "" = it has not begun."""
         if self._successor is None:
             return False
         if isinstance(error, StoreUnavailable | Deposed | KeysOutdated):
@@ -306,8 +310,8 @@ class Dispatcher:
         return isinstance(error, NotServing)
 
     def reject(self, error: Exception, request: Request, took_ns: int = 0, caller: Caller | None = None) -> Reply:
-        """The reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or it
-        failed in the pipeline. `caller`: what `check` returned, if the request has passed it."""
+        """Returns the reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or
+        it failed in the pipeline. `caller`: what `check` returned, if the request has passed it."""
         head = index_headers(request.headers) if request.head is None else request.head
         request_id = self.request_ids.next()
         family, codec = negotiate(request, head, self._is_strict)
@@ -337,7 +341,7 @@ class Dispatcher:
     def _error_reply(
         self, family: Family, codec: Codec, error: Exception, request_id: str, action: str
     ) -> tuple[str, Reply]:
-        """The error's code, and the reply to the client."""
+        """Returns the error's code, and the reply to the client."""
         if isinstance(error, SqsError):
             entry, text = family.to_error(error)
         else:
@@ -357,7 +361,7 @@ class Dispatcher:
         return entry.query_code, reply
 
     def _refuse_other_service(self, request: Request, head: Head, request_id: str) -> tuple[str, Reply] | None:
-        """As `_error_reply`, if the request is for a service that CQS lacks."""
+        """Returns the error's code and the reply if the request is for a service that CQS lacks, else None."""
         service = other_services.find_service(request, head)
         if not service:
             return None
@@ -369,7 +373,7 @@ class Dispatcher:
 
 
 def _redact(error: Exception, request: Request, head: Head) -> Exception:
-    """The error as this client may see it. A server that does not serve refuses before it knows who calls."""
+    """Returns the error as this client may see it. A server that does not serve refuses before it knows who calls."""
     if isinstance(error, NotServing) and not is_local(request.peer, head.items()):
         return NotServing(redact_refusal(error.text))
     return error

@@ -18,82 +18,96 @@ from cqs.errors import AccessDenied, SqsError
 
 
 class SerializationError(SqsError):
-    """The body does not conform to its protocol, or a member has the wrong type."""
+    """Raised when the body does not conform to its protocol, or a member has the wrong type."""
 
 
 class UnknownOperation(SqsError):
-    """No such X-Amz-Target, or no action named at all."""
+    """Raised when X-Amz-Target names an unknown action, or the request names none."""
 
     def __init__(self, text: str = "The requested operation is unknown.") -> None:
         super().__init__(text)
 
 
 class InvalidAction(SqsError):
+    """Raised when a request names an action that is not served at its path."""
+
     def __init__(self, action: str, hint: str = "") -> None:
         super().__init__(f"The action {action} is not valid for this endpoint.")
         self.hint = hint
 
 
 class NoSuchVersion(SqsError):
+    """Raised when a form asks for an unknown version of the API."""
+
     def __init__(self, version: str) -> None:
         super().__init__(f"The requested version ( {version} ) is not valid.")
 
 
 class MalformedInput(SqsError):
-    """A form that contradicts itself: a parameter given twice with different values, a list index that is not a
-    number."""
+    """Raised for a form that contradicts itself: a parameter given twice with different values, a list index that is
+    not a number."""
 
 
 class MalformedQueryString(SqsError):
-    """A form that can't be parsed: bad encoding, or more parameters than any request needs."""
+    """Raised for a form that can't be parsed: bad encoding, or more parameters than any request needs."""
 
 
 class ValidationError(SqsError):
-    """A request to SNS lacks a required member."""
+    """Raised when a request to SNS lacks a required member."""
 
 
 class HttpError(SqsError):
-    """Refused by the rules of HTTP: the status is the same in every protocol."""
+    """Raised when a request is refused by the rules of HTTP: the status is the same in every protocol."""
 
 
 class BadRequest(HttpError):
-    """Not a well-formed HTTP/1 request, or one that two servers could interpret differently."""
+    """Raised for a request that is not well-formed HTTP/1, or that two servers could interpret differently."""
 
 
 class MethodNotAllowed(HttpError):
+    """Raised for a method other than GET, POST and OPTIONS."""
+
     def __init__(self) -> None:
         super().__init__("Only GET, POST and OPTIONS are served here.")
 
 
 class RequestTimeout(HttpError):
+    """Raised when a request arrives too slowly."""
+
     def __init__(self) -> None:
         super().__init__("The request took too long to arrive.")
 
 
 class RequestShed(HttpError):
-    """There was no memory left for the rest of the request, given all the other incoming requests."""
+    """Raised when there was no memory left for the rest of the request, given all the other incoming requests."""
 
     def __init__(self) -> None:
         super().__init__("The server has too many unfinished requests. Send the request again.")
 
 
 class RequestEntityTooLarge(HttpError):
+    """Raised when a body exceeds `HttpLimits.body_bytes_max`."""
+
     def __init__(self, size_max: int) -> None:
         super().__init__(f"The request is larger than {size_max} bytes, which no message of legal size needs.")
 
 
 class RequestHeaderFieldsTooLarge(HttpError):
+    """Raised when a request has too many or too long header fields."""
+
     def __init__(self) -> None:
         super().__init__("The request has too many or too long header fields.")
 
 
 class UnsupportedContentEncoding(HttpError):
+    """Raised when a body is compressed or otherwise encoded."""
+
     def __init__(self) -> None:
         super().__init__("Content-Encoding is not supported. Send the body as it is.")
 
 
 class OriginRefused(HttpError, AccessDenied):
-    """A web page that is not listed tried to call the API."""
+    """Raised when a web page that is not listed tried to call the API."""
 
     def __init__(self, origin: str) -> None:
         page = origin or "another site"
@@ -106,7 +120,7 @@ _PREFIX = "AWS.SimpleQueueService."
 
 
 class WireError(NamedTuple):
-    """How an error class appears to clients."""
+    """Describes how an error class appears to clients."""
 
     json_type: str
     query_code: str
@@ -217,7 +231,7 @@ _SNS_TEXTS: dict[type[SqsError], str] = {
 
 
 def to_sns_error(error: SqsError) -> tuple[WireError, str]:
-    """The entry and the text."""
+    """Returns the wire form and the text that SNS has for this error."""
     return to_wire_error(error, SNS_TABLE), _write_sns_text(error)
 
 
@@ -229,7 +243,7 @@ def _write_sns_text(error: SqsError) -> str:
 
 
 def to_wire_error(error: SqsError, table: dict[type[SqsError], WireError] = TABLE) -> WireError:
-    """The table entry for an error, or for its nearest base class that has one."""
+    """Returns the table entry for an error, or for its nearest base class that has one."""
     for kind in type(error).__mro__:
         entry = table.get(kind)
         if entry is not None:

@@ -29,6 +29,8 @@ _STATISTICS, _SNS, _STS = StatisticsCodec(), SnsCodec(), StsCodec()
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
+    """Describes how the requests of one API (SQS, SNS or STS) are recognized, signed, refused and traced."""
+
     signing_name: str
     """For which service its requests are signed. It also begins the names of their spans."""
     find_codec: Callable[[Request, Head, bool], Codec | None]
@@ -59,8 +61,9 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
 
 
 def _has_json_target(head: Head, content_type: bytes) -> bool:
-    """A form has none, if its X-Amz-Target is not one of the JSON protocol: Perl's Amazon::SQS::Simple sends
-    `AmazonSQSv20121105.SendMessage` with its forms. curl calls anything a form."""
+    """Returns whether the request names its action as the JSON protocol does. A form has none, if its X-Amz-Target is
+    not one of the JSON protocol: Perl's Amazon::SQS::Simple sends `AmazonSQSv20121105.SendMessage` with its forms. curl
+    calls anything a form."""
     target = head.get(b"x-amz-target")
     is_form = content_type.lower().startswith(b"application/x-www-form-urlencoded")
     return target is not None and (target.startswith(_TARGET) or not is_form)
@@ -104,7 +107,8 @@ DEFAULT = SQS
 
 
 def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
-    """A request that no family recognizes is read as a form for SQS."""
+    """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
+    as a form for SQS."""
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

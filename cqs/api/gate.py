@@ -36,8 +36,8 @@ _LISTS = {name: service for service, rows in AWS_ACTIONS.items() for name in row
 
 
 async def authorize_request(context: Context, row: Action, request: Shape) -> None:
-    """Raises AccessDenied, and what `Context.queue` raises. That a topic is missing or its ARN malformed is left to the
-    action to say."""
+    """Checks that a restricted user may perform the action on the resource that the request names. Raises AccessDenied,
+    and what `Context.queue` raises. That a topic is missing or its ARN malformed is left to the action to say."""
     caller, url = context.caller, getattr(request, "queue_url", None)
     topic_arn = next(filter(None, (getattr(request, name, None) for name in _TOPIC_MEMBERS)), None)
     if row.resource in ("queue", "account") and url:

@@ -44,7 +44,7 @@ Act = Callable[[Any, Any], Awaitable[Shape | None]]
 
 
 class Operation(msgspec.Struct, frozen=True, dict=True):
-    """One action: how its input is decoded, and the function that performs it."""
+    """Describes one action: how its input is decoded, and the function that performs it."""
 
     name: str
     action: Action

@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 class Parked(msgspec.Struct, Generic[T]):
-    """A receive, and the queue as it was when it began to wait."""
+    """Holds a waiting receive, and the queue as it was when it began to wait."""
 
     call: T
     queue: Queue
@@ -40,7 +40,8 @@ class Parked(msgspec.Struct, Generic[T]):
 
 
 class Parking(Generic[T]):
-    """Belongs to one event loop. Only for a cache in this process, which reserves no waiters."""
+    """Holds long polls until a message wakes them or PARKED_NS have passed. Belongs to one event loop. Only for a cache
+    in this process, which reserves no waiters."""
 
     def __init__(
         self, waiters: Waiters, loop: asyncio.AbstractEventLoop, resume: Callable[[list[Parked[T]]], None]
@@ -54,17 +55,18 @@ class Parking(Generic[T]):
         self._is_sweep_due = False
 
     def record_empty(self, queue: Queue) -> None:
+        """Notes that a poll has just found the queue empty."""
         self._empty_ns[queue.uid] = perf_counter_ns()
         self._schedule_sweep()
 
     def is_known_empty(self, queue: Queue) -> bool:
-        """Whether a new receive may be parked without a poll: each message that came since the queue was empty has
-        woken another waiter, and there are still some asleep."""
+        """Returns whether a new receive may be parked without a poll: each message that came since the queue was empty
+        has woken another waiter, and there are still some asleep."""
         return queue.uid in self._empty_ns and self._waiters.has_idle(queue.uid)
 
     def park(self, call: T, queue: Queue, account: str, client: Client, arrived_ns: int) -> None:
-        """Call it in the step in which the queue is recorded or known as empty. Raises as `Waiters.register`. If it
-        raises, the call is not resumed."""
+        """Registers a receive as a waiter of the queue. Call it in the step in which the queue is recorded or known as
+        empty. Raises as `Waiters.register`. If it raises, the call is not resumed."""
         waiter = self._waiters.register(queue.uid, account)
         client.when_gone(waiter.end)
         self._parked[waiter] = Parked(call, queue, client, arrived_ns, waiter)

@@ -32,7 +32,7 @@ def translate_account(context: Context, account: str) -> str:
 
 
 def translate_arn(context: Context, arn: str) -> str:
-    """Of a queue, a topic or a subscription."""
+    """Translates the ARN of a queue, a topic or a subscription."""
     found = _ARN.fullmatch(arn) if context.access.mode is Mode.OPEN else None
     if found is None:
         return arn
@@ -42,7 +42,8 @@ def translate_arn(context: Context, arn: str) -> str:
 
 
 def translate_attributes(context: Context, attributes: Mapping[str, str]) -> dict[str, str]:
-    """Of a queue or a subscription. Only the ARNs in redrive policies change; the rest of their text stays."""
+    """Translates the attributes of a queue or a subscription. Only the ARNs in redrive policies change; the rest of
+    their text stays."""
     return {
         name: _QUOTED_ARN.sub(lambda arn: translate_arn(context, arn[0]), text)
         if name in _POLICIES and len(text) <= limits.TOPIC_POLICY_SIZE_MAX
@@ -52,7 +53,7 @@ def translate_attributes(context: Context, attributes: Mapping[str, str]) -> dic
 
 
 def translate_sns_input(context: Context, given: Shape) -> Shape:
-    """The input of any action of SNS."""
+    """Translates the ARNs in the input of any action of SNS."""
     if context.access.mode is not Mode.OPEN:
         return given
     members = msgspec.structs.asdict(given)

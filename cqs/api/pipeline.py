@@ -76,18 +76,21 @@ _Serving = Coroutine[object, None, None]
 
 
 class Connection(Protocol):
-    """For each request that the pipeline took, one of `answer` and `dispatch` is called once, unless `run` is
-    cancelled."""
+    """Stands for the client's connection, through which the pipeline answers. For each request that the pipeline took,
+    one of `answer` and `dispatch` is called once, unless `run` is cancelled."""
 
     run: Run | None
 
-    def answer(self, reply: Reply) -> None: ...
+    def answer(self, reply: Reply) -> None:
+        """Writes the reply to the client."""
 
     def dispatch(self, request: Request, caller: Caller | None) -> None:
         """Leaves the request to `Dispatcher.dispatch`."""
 
 
 class _Call(msgspec.Struct, gc=False):
+    """Holds one request that is decoded and authenticated. `given` is its input."""
+
     connection: Connection
     request: Request
     head: Head
@@ -101,7 +104,7 @@ class _Call(msgspec.Struct, gc=False):
 
 
 class _Group(msgspec.Struct, gc=False):
-    """`calls`: those that are neither answered nor left to the dispatcher."""
+    """Holds calls that are served as one. `calls` has those that are neither answered nor left to the dispatcher."""
 
     operation: Operation
     caller: Caller
@@ -111,7 +114,7 @@ class _Group(msgspec.Struct, gc=False):
 
 
 class _Write(msgspec.Struct, gc=False):
-    """An admitted group. `part`: what it adds to `send_all` or `delete_all`."""
+    """Holds an admitted group. `part`: what it adds to `send_all` or `delete_all`."""
 
     group: _Group
     part: Any
@@ -119,7 +122,8 @@ class _Write(msgspec.Struct, gc=False):
 
 
 class Pipeline:
-    """Belongs to one event loop."""
+    """Groups the sends, receives and deletes that arrive together, so that they share checks and commits. Belongs to
+    one event loop."""
 
     def __init__(self, dispatcher: Dispatcher, loop: asyncio.AbstractEventLoop) -> None:
         self._dispatcher = dispatcher
@@ -134,7 +138,8 @@ class Pipeline:
         self._parking: Parking[_Call] = Parking(self._engine.waiters, loop, self._resume)
 
     def offer(self, connection: Connection, request: Request, head: Head) -> bool:
-        """Whether it takes this POST."""
+        """Takes a POST if it is a small send, receive or delete, and returns whether it did. The connection must
+        dispatch any other."""
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
             return False
@@ -172,6 +177,7 @@ class Pipeline:
         self._serve(groups, perf_counter_ns(), self._commit_delay)
 
     def _serve(self, groups: list[_Group], started_ns: int, delay: CommitDelay | None) -> None:
+        """Authorizes and starts each group, and joins the writes that can share a commit."""
         sends: list[_Write] = []
         fifo_sends: list[_Write] = []
         deletes: list[_Write] = []
@@ -205,7 +211,7 @@ class Pipeline:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
 
     def _delay(self, group: _Group, queue: Queue, delay_s: float, started_ns: int) -> bool:
-        """Whether these sends are served later: with those that wait already, or after `delay_s`."""
+        """Returns whether these sends are served later: with those that wait already, or after `delay_s`."""
         key = group.operation.name, id(group.caller), queue.uid
         waiting = self._delayed.get(key)
         if waiting is None and delay_s and len(group.calls) < group.calls_max:
@@ -238,7 +244,8 @@ class Pipeline:
                 call.connection.run = run
 
     def _prepare_receives(self, group: _Group, queue: Queue, permit: Permit | None, started_ns: int) -> _Serving | None:
-        """Returns what serves them; None = they are parked, or their clients are gone."""
+        """Returns the coroutine that serves a group of receives, or None if they are parked or their clients are
+        gone."""
         engine, first = self._engine, group.calls[0]
         options = messages.parse_receive(first.given, queue, group.caller, permit)
         if not receive.is_joinable(engine, queue, options, len(group.calls)):
@@ -268,7 +275,8 @@ class Pipeline:
                 self._fall_back(msgspec.structs.replace(group, calls=[call]), error, "park")
 
     def _measure_wait_ns(self, call: _Call) -> int:
-        """The clock of a server for tests may jump ahead, or stand still."""
+        """Returns how long the call has waited, by whichever clock shows more. The clock of a server for tests may jump
+        ahead, or stand still."""
         return max(perf_counter_ns() - call.arrived_ns, int((self._engine.clock.monotonic_s() - call.parked_s) * 1e9))
 
     def _resume(self, receives: list[Parked[_Call]]) -> None:
@@ -316,8 +324,8 @@ class Pipeline:
     def _prepare_sends(
         self, group: _Group, queue: Queue, permit: Permit | None, joined: list[_Write], started_ns: int
     ) -> _Serving | None:
-        """Adds them to `joined`, or returns what serves them. A request is too small to break the rule for the size of
-        a batch."""
+        """Checks and admits a group of sends, and adds it to `joined` or returns the coroutine that serves it alone. A
+        request is too small to break the rule for the size of a batch."""
         engine, inputs, request_bytes = self._engine, [], 0
         for call in group.calls:
             request_bytes += len(call.request.body)
@@ -334,7 +342,7 @@ class Pipeline:
         return None
 
     def _prepare_deletes(self, group: _Group, queue: Queue, joined: list[_Write], started_ns: int) -> _Serving | None:
-        """Adds them to `joined`, or returns what serves them."""
+        """Adds a group of deletes to `joined`, or returns the coroutine that serves it alone."""
         if group.is_batch:
             handles = [entry.receipt_handle for call in group.calls for entry in _list_entries(call)]
         else:
@@ -359,7 +367,8 @@ class Pipeline:
         return _to_delete_outputs(writes, await delete.delete_all(self._engine, [write.part for write in writes]))
 
     async def _commit(self, writes: Sequence[_Write], acting: Awaitable[list[_Output]], started_ns: int) -> None:
-        """What `acting` raises fails all the calls; an error among its outputs fails only that call."""
+        """Awaits the write, and answers its calls. What `acting` raises fails all the calls; an error among its outputs
+        fails only that call."""
         groups, next_id = [write.group for write in writes], self._dispatcher.request_ids.next
         replies: list[list[Reply]] = []
         try:
@@ -475,7 +484,7 @@ class Pipeline:
 
 
 class _NotJoinable(Exception):
-    """The calls of a group must be served one by one."""
+    """Raised when the calls of a group must be served one by one."""
 
 
 def _open_group(operation: Operation, caller: Caller, given: Any) -> _Group:
@@ -488,14 +497,15 @@ def _open_group(operation: Operation, caller: Caller, given: Any) -> _Group:
 
 
 def _list_entries(call: _Call) -> Sequence[Any]:
-    """Raises what fails a whole batch."""
+    """Returns the entries of a batch call. Raises what fails a whole batch."""
     parameters.check_entries(call.given)
     entries: Sequence[Any] = call.given.entries
     return entries
 
 
 def _split_off_keyed(group: _Group) -> list[_Group]:
-    """A send with a pool's key may wait for another sender or for the cache, so it is a group of one."""
+    """Takes the sends that have a key out of the group. A send with a pool's key may wait for another sender or for the
+    cache, so it is a group of one."""
     keyed = []
     for call in group.calls:
         for entry in _list_entries(call) if group.is_batch else (call.given,):
@@ -506,7 +516,8 @@ def _split_off_keyed(group: _Group) -> list[_Group]:
 
 
 def _split_off_rest(group: _Group) -> list[_Group]:
-    """A FIFO send may wait for seconds if a dead node has claimed its id, so in a cluster it is a group of one."""
+    """Takes all calls but the first out of the group. A FIFO send may wait for seconds if a dead node has claimed its
+    id, so in a cluster it is a group of one."""
     rest, group.calls = group.calls[1:], group.calls[:1]
     return [msgspec.structs.replace(group, calls=[call]) for call in rest]
 

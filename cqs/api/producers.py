@@ -24,7 +24,7 @@ _UNSHOWN = re.compile(r"[^A-Za-z0-9_.:/=-]")
 
 
 def name_producer(caller: Caller, request: Request, head: Head, proxies: Proxies) -> str:
-    """The same on every node. Never raises."""
+    """Returns the name of the request's producer, which is the same on every node. Never raises."""
     address = (proxies.source_ip(request, head) if proxies.is_any else None) or request.peer
     header = head.get(b"x-cqs-producer", b"").strip()[:HEADER_BYTES_MAX]
     return _build_name(

@@ -29,20 +29,21 @@ Head = Mapping[bytes, bytes]
 
 
 class Client(Protocol):
-    """The other end of the connection. Belongs to the event loop."""
+    """Tells an action whether the other end of its connection is still there. Belongs to the event loop."""
 
     is_forwarded: bool
     """Another server of the pair is in between."""
 
     def is_client_there(self) -> bool:
-        """False also if it has closed only its half, and may still read an answer: both look the same."""
+        """Returns whether the client is still connected. It is False also if it has closed only its half, and may still
+        read an answer: both look the same."""
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
-        """Calls it when the client disconnects; at once, if it has. One call at a time; None = do not call it any
-        more."""
+        """Registers a function to call when the client disconnects, or calls it at once if it has. It replaces any
+        earlier one, and None removes that."""
 
     def hold(self, permit: Permit) -> None:
-        """Releases it when the answer to the current request is written or lost."""
+        """Keeps the permit until the answer to the current request is written or lost."""
 
 
 class _AlwaysConnected:
@@ -63,7 +64,7 @@ ALWAYS_CONNECTED = _AlwaysConnected()
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):
-    """An HTTP request as received: `target` and `headers` not decoded, the body complete."""
+    """Holds an HTTP request as received: `target` and `headers` not decoded, the body complete."""
 
     method: bytes
     target: bytes
@@ -83,22 +84,22 @@ class Request(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rest(Protocol):
-    """What has not arrived yet of a body that another server sends."""
+    """Streams what has not arrived yet of a body that another server sends."""
 
     @property
     def length(self) -> int:
-        """Of the whole body."""
+        """Returns the length of the whole body."""
 
     async def read(self) -> bytes:
-        """The next part; b"" = there is none. Raises OSError."""
+        """Returns the next part; b"" means that there is none. Raises OSError."""
 
     def close(self) -> None:
-        """Call it once, whether or not all was read."""
+        """Releases the connection to the other server. Call it once, whether or not all was read."""
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False):
-    """The reply. The HTTP server adds Content-Length, Date and Server. If it can't write the reply, it awaits
-    `undelivered`, once."""
+    """Holds an encoded HTTP response. The HTTP server adds Content-Length, Date and Server. If it can't write the
+    reply, it awaits `undelivered`, once."""
 
     status: int
     headers: Headers
@@ -112,7 +113,7 @@ class Reply(msgspec.Struct, frozen=True, gc=False):
         return len(self.body) if self.rest is None else self.rest.length
 
     async def slice(self) -> AsyncGenerator[bytes, None]:
-        """The whole body. Raises OSError if the rest breaks off."""
+        """Yields the whole body in parts. Raises OSError if the rest breaks off."""
         for start in range(0, len(self.body), SLICE_BYTES):
             yield self.body[start : start + SLICE_BYTES]
         while self.rest is not None and (part := await self.rest.read()):
@@ -124,6 +125,7 @@ def index_headers(headers: Headers) -> Head:
 
 
 def read_held_ms(head: Head) -> int:
+    """Returns for how long a server of the pair has held the call, or 0."""
     digits = head.get(HELD, b"")[:9]
     return int(digits) if digits.isdigit() else 0
 
@@ -132,8 +134,8 @@ _COUNTER_BITS = 48
 
 
 class RequestIds:
-    """One ID for every reply, to find its request in the log. In the form of a UUID: the first part is random per
-    process, the last part is a counter."""
+    """Generates one ID for every reply, to find its request in the log. In the form of a UUID: the first part is random
+    per process, the last part is a counter."""
 
     __slots__ = ("_count", "_start")
 

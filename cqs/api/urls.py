@@ -33,7 +33,7 @@ _FALLBACK_HOST = "localhost"
 
 
 def parse_queue_url(url: str) -> QueueName | None:
-    """Which queue a queue URL, or just its path, names; None when it names none."""
+    """Returns which queue a queue URL, or just its path, names; None when it names none."""
     return _parse_queue_url(url) if len(url) <= URL_LENGTH_MAX else None
 
 
@@ -46,31 +46,32 @@ def _parse_queue_url(url: str) -> QueueName | None:
 
 
 def parse_own_name(url: str) -> str | None:
-    """The queue name in a URL or path without an account, as other servers write them, or a bare name; else None."""
+    """Returns the queue name in a URL or path without an account, as other servers write them, or a bare name; else
+    None."""
     match = _OWN_PATH.fullmatch(url, _url_end(url)) if len(url) <= URL_LENGTH_MAX else None
     name = url if match is None else match[1]
     return name if limits.QUEUE_NAME.fullmatch(name) else None
 
 
 def parse_peer_name(url: str) -> str | None:
-    """The queue name in a URL or path whose account is not twelve digits; else None."""
+    """Returns the queue name in a URL or path whose account is not twelve digits; else None."""
     match = _PEER_PATH.fullmatch(url, _url_end(url)) if len(url) <= URL_LENGTH_MAX else None
     return match[1] if match is not None and limits.QUEUE_NAME.fullmatch(match[1]) else None
 
 
 def names_queue(path: str) -> bool:
-    """Whether a request to this path may omit its QueueUrl."""
+    """Returns whether a request to this path may omit its QueueUrl."""
     return path != "/" and any(parse(path) for parse in (parse_queue_url, parse_own_name, parse_peer_name))
 
 
 def parse_path(target: bytes) -> str:
-    """The path of a request target, which may also be a whole URL; without the query."""
+    """Returns the path of a request target, which may also be a whole URL; without the query."""
     text = target.partition(b"?")[0].decode("latin-1")
     return text if text.startswith("/") else text[_url_end(text) :]
 
 
 def _url_end(url: str) -> int:
-    """Where the path starts."""
+    """Returns where the path starts."""
     match = _URL.match(url)
     return 0 if match is None else match.end()
 
@@ -80,7 +81,8 @@ def build_queue_url(base: str, queue: Queue) -> str:
 
 
 class BaseUrls:
-    """The base of generated queue URLs. `public_url` "" = the host that the client used."""
+    """Chooses the scheme and host of generated queue URLs: `public_url`, or without one the host that the client
+    used."""
 
     def __init__(self, public_url: str = "", *, is_forwarded_trusted: bool = True, scheme: str = "http") -> None:
         self.public_url = public_url.rstrip("/")
@@ -93,8 +95,8 @@ class BaseUrls:
         host = _valid_host(head.get(b"host", b""))
         scheme = self._scheme
         if self._is_forwarded_trusted and (b"x-forwarded-host" in head or b"x-forwarded-proto" in head):
-            told = _first(head.get(b"x-forwarded-proto", b"")).lower()
-            scheme = told if told in _USUAL_PORTS else scheme
+            forwarded_scheme = _first(head.get(b"x-forwarded-proto", b"")).lower()
+            scheme = forwarded_scheme if forwarded_scheme in _USUAL_PORTS else scheme
             host = _valid_host(_first(head.get(b"x-forwarded-host", b"")).encode()) or host
             port = _first(head.get(b"x-forwarded-port", b""))
             if _PORT.fullmatch(port) and port != _USUAL_PORTS[scheme] and not re.search(r":[0-9]+\Z", host):
@@ -103,11 +105,11 @@ class BaseUrls:
 
 
 def _valid_host(value: bytes) -> str:
-    """The host as text, "" when it is not a valid one: it is sent back in URLs."""
+    """Returns the host as text, "" when it is not a valid one: it is sent back in URLs."""
     text = value.decode("latin-1").strip()
     return text if _HOST.fullmatch(text) else ""
 
 
 def _first(value: bytes) -> str:
-    """The first element of a comma-separated list: the one added by the proxy closest to the client."""
+    """Returns the first element of a comma-separated list: the one added by the proxy closest to the client."""
     return value.decode("latin-1").partition(",")[0].strip()

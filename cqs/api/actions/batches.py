@@ -35,8 +35,9 @@ from cqs.shapes.pools import SentEntry
 
 
 async def send_message_batch(context: Context, request: SendMessageBatchRequest) -> SendMessageBatchResult:
-    """Raises what fails the whole call. A message that violates a rule fails alone, except for too many bytes in all
-    and, on a FIFO queue, a missing group or deduplication id."""
+    """Stores up to ten messages, and returns the outcome of each. Raises what fails the whole call. A message that
+    violates a rule fails alone, except for too many bytes in all and, on a FIFO queue, a missing group or deduplication
+    id."""
     queue = await context.queue(request.queue_url)
     parameters.check_entries(request)
     failed: list[BatchResultErrorEntry] = []
@@ -72,7 +73,8 @@ def to_send_batch_result(
     answers: Sequence[Sent | SqsError],
     failed: list[BatchResultErrorEntry],
 ) -> SendMessageBatchResult:
-    """`failed`: the entries that could not be parsed."""
+    """Sorts the outcomes of a batch into successful and failed entries. `failed` has the entries that could not be
+    parsed."""
     successful: list[SendMessageBatchResultEntry] = [
         (partial(SentEntry, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageBatchResultEntry)(
             id=entry.id,
@@ -91,7 +93,8 @@ def to_send_batch_result(
 
 
 async def delete_message_batch(context: Context, request: DeleteMessageBatchRequest) -> DeleteMessageBatchResult:
-    """Raises what fails the whole call."""
+    """Deletes up to ten messages by their receipt handles, and returns the outcome of each. Raises what fails the whole
+    call."""
     queue = await context.queue(request.queue_url)
     ids = parameters.check_entries(request)
     if consumers := context.engine.consumers:
@@ -101,7 +104,8 @@ async def delete_message_batch(context: Context, request: DeleteMessageBatchRequ
 
 
 def to_delete_batch_result(ids: list[str], errors: Sequence[SqsError | None]) -> DeleteMessageBatchResult:
-    done, failed = _sorted_out(ids, errors)
+    """Sorts the outcomes of a batch into successful and failed entries."""
+    done, failed = _split_outcomes(ids, errors)
     return DeleteMessageBatchResult(
         successful=[DeleteMessageBatchResultEntry(id=entry_id) for entry_id in done], failed=failed
     )
@@ -110,7 +114,8 @@ def to_delete_batch_result(ids: list[str], errors: Sequence[SqsError | None]) ->
 async def change_message_visibility_batch(
     context: Context, request: ChangeMessageVisibilityBatchRequest
 ) -> ChangeMessageVisibilityBatchResult:
-    """Raises what fails the whole call."""
+    """Sets new visibility timeouts for up to ten messages, and returns the outcome of each. Raises what fails the whole
+    call."""
     queue = await context.queue(request.queue_url)
     parameters.check_entries(request)
     failed: list[BatchResultErrorEntry] = []
@@ -125,7 +130,7 @@ async def change_message_visibility_batch(
     if consumers := context.engine.consumers:
         consumers.count(queue, "ChangeMessageVisibilityBatch", len(request.entries))
     answers = await visibility.change_batch(context.engine, queue, changes) if changes else []
-    done, refused = _sorted_out(ids, answers)
+    done, refused = _split_outcomes(ids, answers)
     return ChangeMessageVisibilityBatchResult(
         successful=[ChangeMessageVisibilityBatchResultEntry(id=entry_id) for entry_id in done],
         failed=failed + refused,
@@ -146,8 +151,8 @@ def _timeout_ms(entry: ChangeMessageVisibilityBatchRequestEntry) -> int:
     return parameters.visibility_ms(entry.visibility_timeout)
 
 
-def _sorted_out(ids: list[str], errors: Sequence[SqsError | None]) -> tuple[list[str], list[BatchResultErrorEntry]]:
-    """Successful IDs, and failed entries."""
+def _split_outcomes(ids: list[str], errors: Sequence[SqsError | None]) -> tuple[list[str], list[BatchResultErrorEntry]]:
+    """Returns the ids that succeeded, and the entries that failed."""
     if not any(errors):
         return ids, []
     return [entry_id for entry_id, error in zip(ids, errors, strict=True) if error is None], _failed(ids, errors)

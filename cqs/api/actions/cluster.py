@@ -1,4 +1,4 @@
-"""DescribeCluster, which any authenticated caller may use."""
+"""Serves DescribeCluster, which any authenticated caller may use."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from cqs.shapes.cluster import ClusterNode, DescribeClusterRequest, DescribeClus
 
 
 async def describe_cluster(context: Context, request: DescribeClusterRequest) -> DescribeClusterResult:
-    """Omits nodes whose URL is the public one: that leads to the load balancer."""
+    """Lists the nodes that a client can call directly. Omits nodes whose URL is the public one: that leads to the load
+    balancer."""
     membership = context.engine.cluster.membership
     nodes = view.list_nodes(membership)
     has_problem = membership.is_cut_off or membership.clock_problem() or membership.name_problem()

@@ -26,8 +26,8 @@ _QUEUES_PER_TURN = 500
 
 
 async def count_queues(context: Context, request: CountQueuesRequest) -> CountQueuesResult:
-    """The first QUEUES_MAX by name, without those whose attributes a policy denies the caller. Raises what
-    `cqs.service.counts.count` raises."""
+    """Counts the messages of the first QUEUES_MAX queues by name, except those whose attributes a policy denies the
+    caller. Raises what `cqs.service.counts.count` raises."""
     listed = context.engine.registry.page(context.caller.account, "", "", QUEUES_MAX + 1)
     first = listed[:QUEUES_MAX]
     counted: list[CountedQueue] = []
@@ -39,7 +39,7 @@ async def count_queues(context: Context, request: CountQueuesRequest) -> CountQu
 
 
 async def describe_queue(context: Context, request: DescribeQueueRequest) -> DescribeQueueResult:
-    """As GetQueueAttributes for All, but `auto_create` does not apply."""
+    """Returns all attributes of a queue, as GetQueueAttributes does, but `auto_create` does not apply."""
     if not limits.QUEUE_NAME.fullmatch(request.name):
         raise QueueDoesNotExist
     queue = await context.engine.coherence.registry_sync.find(QueueName(context.caller.account, request.name))

@@ -1,4 +1,4 @@
-"""ExportMessages."""
+"""Serves ExportMessages, by which `cqs export` reads messages page by page."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ _TOKEN = re.compile(rf"[0-9a-f]{{1,31}}(\.[0-9a-f]{{1,31}}){{3,{3 + COUNT_MAX}}}
 
 
 async def export_messages(context: Context, request: ExportMessagesRequest) -> ExportMessagesResult:
-    """Raises what `Listing.read_page` raises."""
+    """Returns a page of a queue's messages, or of a subscription's undelivered copies. Raises what `Listing.read_page`
+    raises."""
     listing = Listing(context.engine, await _list_shards(context, request), request.tenant, request.local_only)
     has_others = context.engine.cluster.global_store is not None
     try:

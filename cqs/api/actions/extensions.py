@@ -1,5 +1,5 @@
-"""PeekMessages, GetMessage, ResendMessage, ChangeMessages, HealthCheck, GetNodeStatistics, DrainNode; and ListQueues
-limited to queues that hold messages."""
+"""Serves PeekMessages, GetMessage, ResendMessage, ChangeMessages, HealthCheck, GetNodeStatistics, DrainNode; and
+ListQueues limited to queues that hold messages."""
 
 from __future__ import annotations
 
@@ -52,7 +52,8 @@ _CHANGES = ", ".join(by_id.Change)
 
 
 async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekMessagesResult:
-    """Raises what `cqs.service.peek.peek` raises."""
+    """Returns a page of the messages that match the filters, without receiving them. Raises what
+    `cqs.service.peek.peek` raises."""
     queue = await context.queue(request.queue_url)
     if request.attribute_value is not None and not request.attribute_name:
         raise MissingParameter.named("AttributeName")
@@ -87,7 +88,8 @@ async def get_message(context: Context, request: GetMessageRequest) -> GetMessag
 
 
 async def resend_message(context: Context, request: ResendMessageRequest) -> ResendMessageResult:
-    """Requires permission to send to the destination and, for `DeleteOriginal`, to delete from the queue."""
+    """Sends a copy of a stored message, with any edits, to the same or another queue. Requires permission to send to
+    the destination and, for `DeleteOriginal`, to delete from the queue."""
     source = await context.queue(request.queue_url)
     target = await _destination(context, request.destination_queue_url) if request.destination_queue_url else source
     context.access.authorize(context.caller, "SendMessage", target)
@@ -121,8 +123,8 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
 
 
 async def change_messages(context: Context, request: ChangeMessagesRequest) -> ChangeMessagesResult:
-    """Requires permission to do the same with a receipt handle, or (hasten) to resend. Raises what `chosen.change`
-    raises."""
+    """Deletes, reveals, hides or hastens messages by id. Requires permission to do the same with a receipt handle, or
+    (hasten) to resend. Raises what `by_id.change` raises."""
     queue = await context.queue(request.queue_url)
     what = _parse_change(request.change)
     context.access.authorize(context.caller, by_id.PERMISSION_OF[what], queue)
@@ -143,7 +145,7 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
 
 
 async def health_check(context: Context, request: HealthCheckRequest) -> HealthCheckResult:
-    """503 when a part of the server does not respond."""
+    """Checks the parts of the server, and fails with 503 if one does not respond."""
     await statistics.check_health(context.engine)
     return HealthCheckResult(status="ok", version=context.engine.metrics.build.version)
 
@@ -168,13 +170,14 @@ async def drain_node(context: Context, request: DrainNodeRequest) -> DrainNodeRe
 
 
 async def get_node_statistics(context: Context, request: GetNodeStatisticsRequest) -> GetNodeStatisticsResult:
-    """Statistics of this node, or of one queue as this node sees it."""
+    """Returns statistics of this node, or of one queue as this node sees it."""
     return await node_statistics(context, request)
 
 
 async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> ListQueuesResult:
-    """As on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list against the store.
-    `OtherAccounts` adds those that have a queue or a topic, for a caller to whom the console shows all accounts."""
+    """Lists the caller's queues as on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list
+    against the store. `OtherAccounts` adds those that have a queue or a topic, for a caller to whom the console shows
+    all accounts."""
     page, caller, store = await _list_own_queues(context, request), context.caller, context.engine.store
     is_administrator = context.access.mode is Mode.OPEN or caller.role is Role.ADMINISTRATOR
     if not (request.other_accounts and is_administrator and context.may_see_server()):
@@ -203,7 +206,7 @@ async def _list_own_queues(context: Context, request: ListQueuesExtendedRequest)
 
 
 async def _destination(context: Context, url: str) -> Queue:
-    """The queue of the URL, if the caller may send to it."""
+    """Returns the queue of the URL, without checking access to it."""
     return await context.engine.coherence.registry_sync.find(context.resolve_name(url))
 
 

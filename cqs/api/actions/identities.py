@@ -35,6 +35,8 @@ from cqs.util.net import parse_address
 
 @dataclass(frozen=True, slots=True)
 class Administrator:
+    """Holds the account in whose name users and keys are managed, and the means to manage them."""
+
     accounts: Accounts
     account: str
     resources: Resources
@@ -119,7 +121,7 @@ async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> None
 
 
 async def reseal_keys(admin: Administrator, request: shapes.ResealKeysRequest) -> shapes.ResealKeysResult:
-    """Dispatch admits only the server's own account."""
+    """Encrypts the stored keys again with the first master key. Dispatch admits only the server's own account."""
     count, sealing_keys, data_keys = await admin.accounts.reencrypt()
     total = len((await admin.accounts.identities()).keys)
     return shapes.ResealKeysResult(resealed=count, total=total, sealing_keys=sealing_keys, data_keys=data_keys)
@@ -134,7 +136,7 @@ ALL: tuple[Act, ...] = (
 
 
 def for_requests(act: Act) -> Callable[[Context, Shape], Awaitable[Shape | None]]:
-    """The action for callers of the API, of whom dispatch admits only administrators."""
+    """Wraps the action for callers of the API, of whom dispatch admits only administrators."""
 
     @wraps(act)
     async def serve(context: Context, request: Shape) -> Shape | None:
@@ -163,7 +165,7 @@ def for_requests(act: Act) -> Callable[[Context, Shape], Awaitable[Shape | None]
 
 
 def _is_private(context: Context) -> bool:
-    """Whether the call came over TLS, or never left this machine."""
+    """Returns whether the call came over TLS, or never left this machine."""
     request, head = context.request, context.head
     is_secure = context.proxies.is_secure(request, head)
     if is_secure is not None:
@@ -174,7 +176,8 @@ def _is_private(context: Context) -> bool:
 
 
 async def _check_password(admin: Administrator, password: str) -> None:
-    """The first password opens the console to the network, and closes it to whoever has none."""
+    """Lets only the server's own account set the first console password. The first password opens the console to the
+    network, and closes it to whoever has none."""
     if password and not admin.manages(admin.accounts.home) and not is_console_locked(await admin.accounts.identities()):
         raise AccessDenied("Only an administrator of the server's own account may set the first console password.")
 
@@ -193,7 +196,7 @@ def _parse_role(name: str) -> Role:
 
 
 async def _find_user(admin: Administrator, name: str) -> shapes.UserEntry:
-    """Another account's user appears not to exist."""
+    """Returns the user of this name, or raises NoSuchIdentity. Another account's user appears not to exist."""
     for user in await _list_users(admin):
         if user.user_name == name:
             return user

@@ -1,4 +1,4 @@
-"""ImportMessages and ContinueImport."""
+"""Serves ImportMessages and ContinueImport, which store messages together with their past."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def _find_queue(context: Context, url: str) -> Queue:
 def _parse_entries(
     entries: Sequence[ImportEntry], parse: _Parse
 ) -> tuple[list[importing.Imported], BatchResultErrorEntry | None]:
-    """The entries up to the first that violates a rule, and which rule that is."""
+    """Returns the entries up to the first that violates a rule, and which rule that is."""
     if not 1 <= len(entries) <= limits.IMPORT_ENTRIES_MAX:
         raise InvalidParameterValue.of(len(entries), "Entries", f"Must be 1 to {limits.IMPORT_ENTRIES_MAX} entries.")
     imports: list[importing.Imported] = []
@@ -108,7 +108,8 @@ def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importin
 
 
 def _check_source(context: Context, queue: Queue, arn: str) -> None:
-    """A move task sends a dead letter to its source, so that must be a queue that the caller may send to."""
+    """Checks the source queue that an imported dead letter names. A move task sends a dead letter to its source, so
+    that must be a queue that the caller may send to."""
     name = name_of_arn(arn) if limits.QUEUE_ARN.fullmatch(arn) else None
     if name is None or name.account != queue.account:
         raise InvalidParameterValue.of(arn[:200], "DeadLetterQueueSourceArn", "Must be a queue of the same account.")

@@ -19,8 +19,9 @@ HANDLE = "SQS/BACKDOOR/ACCESS"
 
 
 async def list_messages(context: Context, request: ListMessagesRequest) -> ListMessagesResult:
-    """Messages in flight, ready and delayed, in that order, with all their attributes. The last one of a truncated list
-    says so too, since SDKs drop members that they do not know. Raises what `cqs.service.peek.peek` raises."""
+    """Lists the messages in flight, ready and delayed, in that order, with all their attributes. The last one of a
+    truncated list says so too, since SDKs drop members that they do not know. Raises what `cqs.service.peek.peek`
+    raises."""
     queue = await context.queue(request.queue_url)
     wanted = {State.IN_FLIGHT: request.show_invisible, State.READY: True, State.DELAYED: request.show_delayed}
     found, is_truncated = await peek.collect(context.engine, queue, [state for state in wanted if wanted[state]])

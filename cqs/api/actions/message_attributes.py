@@ -20,12 +20,14 @@ _ALL = frozenset({"All", "*", ".*"})
 
 
 def parse_attributes(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
-    """Raises InvalidParameterValue when a value is not in the field of its type; the service checks all other rules."""
+    """Converts message attributes from their wire form. Raises InvalidParameterValue when a value is not in the field
+    of its type; the service checks all other rules."""
     return tuple(_parse(name, value) for name, value in values.items())
 
 
 def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
-    """`values` is not empty. AWSTraceHeader is the only system attribute that can be sent."""
+    """Returns the trace header among a send's system attributes, which must not be empty. AWSTraceHeader is the only
+    system attribute that can be sent."""
     for name in values:
         if name != TRACE_HEADER:
             raise InvalidParameterValue.of(name, "MessageSystemAttributeName", f"Only {TRACE_HEADER} can be sent.")
@@ -38,7 +40,8 @@ def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
 
 
 def find_trace_header(head: Head) -> str | None:
-    """The request's X-Amzn-Trace-Id. Proxies and agents add it unasked, so a bad one is ignored and fails no send."""
+    """Returns the request's X-Amzn-Trace-Id. Proxies and agents add it unasked, so a bad one is ignored and fails no
+    send."""
     value = head.get(b"x-amzn-trace-id")
     if not value or len(value) > limits.TRACE_HEADER_MAX or not value.isascii():
         return None
@@ -47,7 +50,7 @@ def find_trace_header(head: Head) -> str | None:
 
 
 class AttributeFilter:
-    """The message attributes that a receive requests."""
+    """Selects the message attributes that a receive requests."""
 
     __slots__ = ("_is_all", "_names", "_prefixes")
 
@@ -66,11 +69,13 @@ class AttributeFilter:
         )
 
     def _has_prefix_of(self, name: str) -> bool:
-        """Costs the length of the name, not the number of prefixes: a request may contain a million of them."""
+        """Returns whether the name begins with a requested prefix. Costs the length of the name, not the number of
+        prefixes: a request may contain a million of them."""
         return bool(self._prefixes) and any(name[:length] in self._prefixes for length in range(len(name) + 1))
 
 
 def to_wire(attributes: Sequence[Attribute]) -> dict[str, MessageAttributeValue]:
+    """Converts message attributes to their wire form, by name."""
     return {
         attribute.name: MessageAttributeValue(data_type=attribute.data_type, binary_value=attribute.value)
         if attribute.is_binary
@@ -86,7 +91,7 @@ def _parse(name: str, value: MessageAttributeValue) -> Attribute:
 
 
 def parse_value(name: str, data_type: str, text: str | None, data: bytes | None) -> Attribute:
-    """As `parse_attributes`, for one."""
+    """Converts one attribute from its wire form. Raises as `parse_attributes` does."""
     kind = data_type.partition(".")[0]
     if text and data:
         raise InvalidParameterValue(f"Message (user) attribute '{name}' has multiple values.")

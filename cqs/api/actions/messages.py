@@ -1,4 +1,4 @@
-"""SendMessage, ReceiveMessage, PopMessages, DeleteMessage, ChangeMessageVisibility."""
+"""Serves SendMessage, ReceiveMessage, PopMessages, DeleteMessage, ChangeMessageVisibility."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ SYSTEM_ATTRIBUTES = frozenset(
 
 
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
-    """Raises what `cqs.service.send.send` raises."""
+    """Stores one message, and returns its id and digests. Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
     message = parse_message(context.engine, queue, request, find_trace_header(context.head))
     sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
@@ -67,6 +67,7 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
 
 
 def to_send_result(request: SendMessageRequest, sent: send.Sent) -> SendMessageResult:
+    """Builds the response to a send. Only that of a duplicate has members beyond AWS's."""
     return (partial(SentResult, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageResult)(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
@@ -79,9 +80,10 @@ def to_send_result(request: SendMessageRequest, sent: send.Sent) -> SendMessageR
 async def receive_message(
     context: Context, request: ReceiveMessageRequest, is_pop: bool = False
 ) -> ReceiveMessageResult:
-    """Raises what `cqs.service.receive.receive` raises. The messages go back to the queue if the answer can't be
-    delivered, unless they were popped. A receive that waited returns only what its caller may still receive at that
-    time. Admission lets in as many receives as fit into memory; those that the store has no time for are shed too."""
+    """Leases messages to the caller, and in a long poll waits for some. Raises what `cqs.service.receive.receive`
+    raises. The messages go back to the queue if the answer can't be delivered, unless they were popped. A receive that
+    waited returns only what its caller may still receive at that time. Admission lets in as many receives as fit into
+    memory; those that the store has no time for are shed too."""
     queue = await context.queue(request.queue_url)
 
     def is_still_wanted() -> bool:
@@ -109,15 +111,15 @@ async def receive_message(
 
 
 def to_receive_error(error: Exception, options: ReceiveRequest) -> Exception:
-    """A receive that the store has no time for is shed. One with an attempt id has had an effect: its messages stay
-    hidden for the retry."""
+    """Returns the error with which a failed receive is answered. A receive that the store has no time for is shed. One
+    with an attempt id has had an effect: its messages stay hidden for the retry."""
     return Overloaded() if isinstance(error, StoreBehind) and not options.attempt_id else error
 
 
 def parse_receive(
     request: ReceiveMessageRequest, queue: Queue, caller: Caller, permit: Permit | None, is_pop: bool = False
 ) -> ReceiveRequest:
-    """Raises InvalidParameterValue."""
+    """Converts the parameters of a receive into the service's options. Raises InvalidParameterValue."""
     return ReceiveRequest(
         count_max=parameters.receive_count(request.max_number_of_messages),
         visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
@@ -132,11 +134,12 @@ def parse_receive(
 
 
 async def pop_messages(context: Context, request: PopMessagesRequest) -> ReceiveMessageResult:
-    """As `receive_message`, but the messages are deleted before they are returned."""
+    """Receives as `receive_message` does, but deletes the messages before it returns them."""
     return await receive_message(context, ReceiveMessageRequest(**msgspec.structs.asdict(request)), is_pop=True)
 
 
 async def delete_message(context: Context, request: DeleteMessageRequest) -> None:
+    """Deletes the message of a receipt handle. Raises what `cqs.service.delete.delete` raises."""
     queue = await context.queue(request.queue_url)
     if consumers := context.engine.consumers:
         consumers.count(queue, "DeleteMessage", 1)
@@ -146,8 +149,8 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
 def parse_message(
     engine: Engine, queue: Queue, request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None
 ) -> MessageInput:
-    """`trace_header` is for a message without one of its own. Raises InvalidParameterValue for errors in the wire
-    format; the service checks the rest."""
+    """Converts a send, or an entry of a batch, into the service's input. `trace_header` is for a message without one of
+    its own. Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
     return MessageInput(
         body=request.message_body,
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
@@ -163,7 +166,7 @@ def parse_message(
 
 
 def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
-    """The names in the old parameter and in the new one, combined. Unknown names select nothing."""
+    """Returns the names in the old parameter and in the new one, combined. Unknown names select nothing."""
     if not request.attribute_names and not request.message_system_attribute_names:
         return frozenset()
     names = frozenset((*(request.attribute_names or ()), *(request.message_system_attribute_names or ())))
@@ -171,7 +174,7 @@ def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
 
 
 def to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery]) -> list[Message]:
-    """With the attributes that the request names."""
+    """Converts deliveries to their wire form, with the attributes that the request names."""
     wanted_system = _wanted_system(request)
     wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
     address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
@@ -199,8 +202,8 @@ def _wanted_attributes(delivery: Delivery, wanted: frozenset[str]) -> dict[str, 
 
 
 def system_attributes(message: StoredMessage, receive_count: int, first_receive_ms: int) -> dict[str, str]:
-    """All system attributes that the message has. `receive_count` and `first_receive_ms` are those in its queue; the
-    reported values also include the queues that received it before it became a dead letter."""
+    """Returns all system attributes that the message has. `receive_count` and `first_receive_ms` are those in its
+    queue; the reported values also include the queues that received it before it became a dead letter."""
     receive_count += message.earlier_receives
     known = {
         "SenderId": message.sender_id,
@@ -217,6 +220,7 @@ def system_attributes(message: StoredMessage, receive_count: int, first_receive_
 
 
 async def change_message_visibility(context: Context, request: ChangeMessageVisibilityRequest) -> None:
+    """Sets for how long from now a received message stays hidden."""
     queue = await context.queue(request.queue_url)
     timeout_ms = parameters.visibility_ms(request.visibility_timeout)
     if consumers := context.engine.consumers:

@@ -1,4 +1,4 @@
-"""StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks."""
+"""Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from cqs.store.interface import MoveStatus, MoveTask
 
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
-    """Also requires the permissions for what the task does (see `move_tasks.needed`)."""
+    """Starts moving the messages of a dead-letter queue in the background. Also requires the permissions for what the
+    task does (`move_tasks.list_permissions`)."""
     source_arn = translate_arn(context, request.source_arn)
     source, target_arn = await _authorize(context, source_arn), translate_arn(context, request.destination_arn or "")
     await context.engine.coherence.registry_sync.load_by_arn(target_arn)
@@ -55,8 +56,8 @@ async def list_message_move_tasks(context: Context, request: ListMessageMoveTask
 
 
 async def _authorize(context: Context, source_arn: str) -> Queue | None:
-    """The queue of the ARN. None if the ARN names none; the service refuses that. A queue that the caller may not know
-    about is refused in the same way."""
+    """Returns the queue of the ARN, after checking the caller's access to it. None if the ARN names none; the service
+    refuses that. A queue that the caller may not know about is refused in the same way."""
     await context.engine.coherence.registry_sync.load_by_arn(source_arn)
     queue = context.engine.registry.of_arn(source_arn)
     if queue is None:

@@ -32,8 +32,8 @@ from cqs.shapes.extensions import (
 
 
 async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -> GetNodeStatisticsResult:
-    """Raises InvalidParameterValue for an unknown range, QueueDoesNotExist; without a queue, AccessDenied for
-    other accounts than the server's own."""
+    """Returns the statistics of this node, or of one queue. Raises InvalidParameterValue for an unknown range,
+    QueueDoesNotExist; without a queue, AccessDenied for other accounts than the server's own."""
     engine, metrics = context.engine, context.engine.metrics
     range_s = _range_s(request.chart_range)
     now_ms = engine.clock.now_ms()
@@ -65,7 +65,8 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
 
 
 async def _home(engine: Engine, queue: Queue) -> Home | None:
-    """None where queues have no homes, and while the store does not answer."""
+    """Returns the data centre that serves the queue, or None where queues have no homes, and while the store does not
+    answer."""
     try:
         found = await read_home_status(engine.cluster.homes, queue)
     except (StoreUnavailable, OutcomeUnknown):

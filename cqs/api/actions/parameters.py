@@ -22,11 +22,15 @@ from cqs.shapes.batches import BatchResultErrorEntry
 
 
 class Entry(Protocol):
+    """Stands for an entry of any batch request."""
+
     @property
     def id(self) -> str: ...
 
 
 class Batch(Protocol):
+    """Stands for the request of any batch action."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]]
 
     @property
@@ -34,6 +38,7 @@ class Batch(Protocol):
 
 
 def receive_count(count: int | None) -> int:
+    """Returns the checked MaxNumberOfMessages, which is 1 by default."""
     if count is None:
         return 1
     if not 1 <= count <= limits.RECEIVE_COUNT_MAX:
@@ -43,21 +48,25 @@ def receive_count(count: int | None) -> int:
 
 
 def wait_ms(seconds: int | None) -> int | None:
+    """Checks WaitTimeSeconds, if it is given, and converts it to milliseconds."""
     return _milliseconds("WaitTimeSeconds", seconds, limits.WAIT_S_MAX, "Must be >= 0 and <= {}, if provided.")
 
 
 def visibility_ms(seconds: int) -> int:
+    """Checks VisibilityTimeout, and converts it to milliseconds."""
     checked = optional_visibility_ms(seconds)
     assert checked is not None
     return checked
 
 
 def optional_visibility_ms(seconds: int | None) -> int | None:
+    """Checks VisibilityTimeout, if it is given, and converts it to milliseconds."""
     reason = "Must be >= 0 and <= {}, if provided."
     return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, reason)
 
 
 def delay_ms(seconds: int | None, seconds_max: int = limits.DELAY_S_MAX) -> int | None:
+    """Checks DelaySeconds, if it is given, and converts it to milliseconds."""
     return _milliseconds("DelaySeconds", seconds, seconds_max, "DelaySeconds must be >= 0 and <= {}.")
 
 
@@ -89,7 +98,8 @@ def check_ids(entries: Sequence[Entry]) -> list[str]:
 
 
 def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
-    """As on AWS, an expired receipt handle has its own code and text here."""
+    """Converts an error into the failed entry of a batch result. As on AWS, an expired receipt handle has its own code
+    and text here."""
     if isinstance(error, ReceiptHandleExpired):
         return BatchResultErrorEntry(
             id=entry_id, sender_fault=True, code=ReceiptHandleIsInvalid.__name__, message=error.reason

@@ -1,4 +1,4 @@
-"""PauseQueue, ResumeQueue."""
+"""Serves PauseQueue, ResumeQueue."""
 
 from __future__ import annotations
 

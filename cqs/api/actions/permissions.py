@@ -1,4 +1,4 @@
-"""AddPermission, RemovePermission."""
+"""Serves AddPermission, RemovePermission."""
 
 from __future__ import annotations
 

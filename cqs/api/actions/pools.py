@@ -41,7 +41,8 @@ T = TypeVar("T")
 
 
 async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -> shapes.ChangeLeasesResult:
-    """Each change also needs the permission of the SQS action that it resembles."""
+    """Extends leases, or ends them by requeuing, completing or dead-lettering their messages. Each change also needs
+    the permission of the SQS action that it resembles."""
     queue = await context.queue(request.queue_url)
     entries, changes, failed = _parse_entries(request.entries, lambda entry: _parse_change(context, queue, entry))
     for permission in {_PERMISSIONS[one.kind] for one in changes}:
@@ -60,7 +61,8 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
 
 
 async def cancel_messages(context: Context, request: shapes.CancelMessagesRequest) -> shapes.CancelMessagesResult:
-    """Also needs the permission to delete."""
+    """Cancels messages of a pool by id or by key, and returns the outcome of each. Also needs the permission to
+    delete."""
     queue = await context.queue(request.queue_url)
     context.access.authorize(context.caller, "DeleteMessage", queue)
     entries, wanted, failed = _parse_entries(request.entries, _parse_cancel)
@@ -124,7 +126,8 @@ async def set_tenant(context: Context, request: shapes.SetTenantRequest) -> shap
 
 
 async def purge_zone(context: Context, request: shapes.PurgeZoneRequest) -> shapes.PurgeZoneResult:
-    """Also needs the permission to purge the queue."""
+    """Deletes messages of one zone or tenant, and says whether more are left. Also needs the permission to purge the
+    queue."""
     queue = await context.queue(request.queue_url)
     context.access.authorize(context.caller, "PurgeQueue", queue)
     if (request.zone is None) == (request.tenant is None):
@@ -139,7 +142,7 @@ async def purge_zone(context: Context, request: shapes.PurgeZoneRequest) -> shap
 def _parse_entries(
     entries: Sequence[E], parse: Callable[[E], T]
 ) -> tuple[list[E], list[T], list[BatchResultErrorEntry]]:
-    """The valid entries, what they mean, and the failures of the others."""
+    """Returns the valid entries, what they mean, and the failures of the others."""
     if not 1 <= len(entries) <= ENTRIES_MAX:
         raise InvalidParameterValue.of(len(entries), "Entries", f"Must be 1 to {ENTRIES_MAX} entries.")
     parameters.check_ids(entries)
@@ -171,7 +174,8 @@ def _parse_change(context: Context, queue: Queue, entry: shapes.ChangeLeasesRequ
 
 
 def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> cancel.Wanted:
-    """A text that is no id of ours becomes the address 0, which no message has."""
+    """Returns what the entry names: an address, a job's id, or a key in a zone. A text that is no id of ours becomes
+    the address 0, which no message has."""
     if (entry.key is None) == (entry.message_id is None):
         raise InvalidParameterValue("An entry must contain either MessageId or Key.")
     if entry.search and entry.key is not None:

@@ -1,5 +1,5 @@
-"""CreateQueue, GetQueueUrl, ListQueues, ListDeadLetterSourceQueues, GetQueueAttributes, SetQueueAttributes, PurgeQueue,
-DeleteQueue."""
+"""Serves CreateQueue, GetQueueUrl, ListQueues, ListDeadLetterSourceQueues, GetQueueAttributes, SetQueueAttributes,
+PurgeQueue, DeleteQueue."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def get_queue_url(context: Context, request: GetQueueUrlRequest) -> GetQue
 
 
 async def list_queues(context: Context, request: ListQueuesRequest) -> ListQueuesResult:
-    """The queues of the caller's account."""
+    """Returns the queues of the caller's account."""
     found, token = queues.page(
         context.engine,
         context.caller.account,
@@ -104,7 +104,8 @@ async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
 
 
 async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, object]) -> None:
-    """For a restricted user. A redrive policy moves messages, so it takes the right to move them by hand."""
+    """Checks that a restricted user may make these changes to the queue. A redrive policy moves messages, so it takes
+    the right to move them by hand."""
     if "policy" in changes:
         authorize_policy(context.caller, queue.arn, queue.settings.policy, str(changes["policy"]))
     redrive = changes.get("redrive")
@@ -114,9 +115,9 @@ async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, 
 
 
 def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, AttributeValue]:
-    """Tools written for ElasticMQ pass all properties of a template's queue, such as QueueName and Tags. Raises
-    InvalidAttributeName for those, unless the server is lenient. To a standard queue, FIFO's switches are unknown even
-    if they are off."""
+    """Returns the attributes of a CreateQueue that its type of queue has. Tools written for ElasticMQ pass all
+    properties of a template's queue, such as QueueName and Tags. Raises InvalidAttributeName for those, unless the
+    server is lenient. To a standard queue, FIFO's switches are unknown even if they are off."""
     given, is_fifo = request.attributes or {}, request.queue_name.endswith(FIFO_SUFFIX)
     unknown = [
         name
@@ -135,6 +136,6 @@ def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, At
 
 
 def _parse_changes(context: Context, given: dict[str, AttributeValue]) -> dict[str, object]:
-    """A null is as if the attribute were left out."""
+    """Converts attributes into changes of `Settings`. A null is as if the attribute were left out."""
     texts = {name: str(value) for name, value in given.items() if value is not None}
     return attributes.parse_changes(peer_names.translate_attributes(context, texts))

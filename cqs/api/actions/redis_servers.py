@@ -1,5 +1,5 @@
-"""ListRedisServers, AddRedisServer and RemoveRedisServer. Dispatch admits only administrators of the server's own
-account; the rules and their errors are those of `cqs.cluster.server_changes`."""
+"""Serves ListRedisServers, AddRedisServer and RemoveRedisServer. Dispatch admits only administrators of the server's
+own account; the rules and their errors are those of `cqs.cluster.server_changes`."""
 
 from __future__ import annotations
 

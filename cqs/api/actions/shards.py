@@ -1,4 +1,4 @@
-"""DescribeShards."""
+"""Serves DescribeShards: a queue's shards, their load, and the autoscaler's decisions."""
 
 from __future__ import annotations
 

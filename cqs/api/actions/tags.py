@@ -1,4 +1,4 @@
-"""TagQueue, UntagQueue, ListQueueTags."""
+"""Serves TagQueue, UntagQueue, ListQueueTags."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ async def list_queue_tags(context: Context, request: ListQueueTagsRequest) -> Li
 
 
 def authorize_tags(context: Context, queue: Queue, keys: Iterable[str]) -> None:
-    """A `cqs:` tag is a setting, also one that only a later version knows. Raises AccessDenied."""
+    """Requires the permission SetQueueAttributes for a change of `cqs:` tags. A `cqs:` tag is a setting, also one that
+    only a later version knows. Raises AccessDenied."""
     if any(key.startswith(PREFIX) for key in keys):
         try:
             context.access.authorize(context.caller, "SetQueueAttributes", queue)

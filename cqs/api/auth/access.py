@@ -22,7 +22,7 @@ _ACCOUNT = re.compile(rb"[0-9]{12}")
 
 
 class Access(Protocol):
-    """Access control, applied before anything else happens. Performs no I/O."""
+    """Authenticates and authorizes a call before anything else happens. Performs no I/O."""
 
     mode: Mode
     """Decides about topics (`cqs.auth.topics`)."""
@@ -32,16 +32,16 @@ class Access(Protocol):
         raise."""
 
     def renewed(self, caller: Caller) -> Caller:
-        """The caller as of now, for a call that has waited. Raises what `authenticate` would raise now."""
+        """Returns the caller as of now, for a call that has waited. Raises what `authenticate` would raise now."""
 
     def authorize_call(self, caller: Caller, action: str) -> None:
-        """Returns if the caller may use this action at all, on any queue. Raises AccessDenied."""
+        """Checks that the caller may use this action at all, on any queue. Raises AccessDenied."""
 
     def authorize_server(self, caller: Caller, action: str) -> None:
-        """Returns if the caller may use this action on the server as a whole. Raises AccessDenied."""
+        """Checks that the caller may use this action on the server as a whole. Raises AccessDenied."""
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
-        """Returns if the caller may use this action on the queue. Raises AccessDenied, or QueueDoesNotExist if the
+        """Checks that the caller may use this action on the queue. Raises AccessDenied, or QueueDoesNotExist if the
         caller may not know that the queue exists."""
 
 
@@ -86,17 +86,17 @@ class OpenAccess:
         return caller
 
     def authorize_call(self, caller: Caller, action: str) -> None:
-        """Everything is allowed."""
+        """Allows everything."""
 
     def authorize_server(self, caller: Caller, action: str) -> None:
-        """Everything is allowed."""
+        """Allows everything."""
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
-        """Everything is allowed."""
+        """Allows everything."""
 
 
 def read_key(request: Request, head: Head, searched_bytes: int | None = None) -> bytes:
-    """The access key ID that the request claims, unverified; b"" if it has none."""
+    """Returns the access key ID that the request claims, unverified; b"" if it has none."""
     match = _KEY.search(head.get(b"authorization") or _join_parameters(request, head)[:searched_bytes])
     return b"" if match is None else match[1] or match[2]
 
@@ -110,6 +110,7 @@ def _is_form(head: Head) -> bool:
 
 
 def _caller(account: str) -> Caller:
-    """An account always gets the same user ID, in the form of an AWS user ID."""
+    """Builds the caller that stands for an account in open mode. An account always gets the same user ID, in the form
+    of an AWS user ID."""
     digest = b32encode(sha256(account.encode()).digest())[:17].decode()
     return Caller(account=account, user_id="AIDA" + digest)

@@ -35,7 +35,7 @@ Route = tuple[object, ...]
 
 
 class DecisionCache:
-    """The decisions that took a policy, for the current second, so that a repeated call costs one lookup.
+    """Remembers for the current second which calls a policy has allowed, so that a repeated call costs one lookup.
 
         route     key, address, TLS, user agent, referer, X-Forwarded-*  →  the caller with its circumstances
         decision  that caller, action, the queue as it is now            →  allowed
@@ -62,7 +62,8 @@ class DecisionCache:
             self._allowed.clear()
 
     def caller(self, base: Caller, route: Route) -> Caller | None:
-        """`base` with the circumstances of a route, if the same caller already used that route within this second."""
+        """Returns `base` with the circumstances of a route, if the same caller already used that route within this
+        second."""
         cached = self._callers.get(route)
         return cached[1] if cached is not None and cached[0] is base else None
 
@@ -72,7 +73,7 @@ class DecisionCache:
         self._callers[route] = (base, full)
 
     def is_allowed(self, caller: Caller, action: str, queue: Queue) -> bool:
-        """Whether exactly this call was allowed within this second; False = unknown."""
+        """Returns whether exactly this call was allowed within this second; False = unknown."""
         return (id(caller), action, id(queue)) in self._allowed
 
     def add_allowed(self, caller: Caller, action: str, queue: Queue) -> None:
@@ -85,33 +86,34 @@ _FORWARDED_FOR, _SCHEME = b"x-forwarded-for", b"x-forwarded-proto"
 
 
 class Proxies:
-    """The trusted proxies."""
+    """Reads a client's address, host and scheme from X-Forwarded-* headers, if a trusted proxy sent them."""
 
     def __init__(self, networks: Sequence[Network] = ()) -> None:
         self._networks = tuple(networks)
         self.is_any = bool(networks)
 
     def host(self, request: Request, head: Head) -> bytes | None:
-        """The host that the client called, if it differs from the Host header."""
+        """Returns the host that the client called, if it differs from the Host header."""
         if not self._networks or not self._is_listed(request.peer):
             return None
         forwarded = head.get(b"x-forwarded-host", b"").partition(b",")[0].strip()
         return forwarded or None
 
     def source_ip(self, request: Request, head: Head) -> str | None:
-        """The client's address, None when it is unknown."""
+        """Returns the client's address, None when it is unknown."""
         route = _forwarded_for(request, head) or b""
         source = find_client(request.peer, route.decode("latin-1"), self._networks)
         return None if source is None else str(source)
 
     def is_secure(self, request: Request, head: Head) -> bool | None:
-        """Whether the client called over TLS; None when no listed proxy says so."""
+        """Returns whether the client called over TLS; None when no listed proxy says so."""
         if not self._networks or not self._is_listed(request.peer):
             return None
         scheme = head.get(_SCHEME)
         return None if scheme is None else scheme.partition(b",")[0].strip().lower() == b"https"
 
     def read_circumstances(self, request: Request, head: Head, at_s: int) -> Circumstances:
+        """Returns the facts about a request that the conditions of a policy can test."""
         is_secure = self.is_secure(request, head)
         return Circumstances(
             now_ms=at_s * 1_000,
@@ -150,7 +152,8 @@ class SignedAccess:
         self._is_enforced = self.mode is Mode.ENFORCED
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
-        """Raises what `Verifier.verify` raises, and ServiceUnavailable while access keys can't be checked."""
+        """Returns who signed the request, and notes that the key was used. Raises what `Verifier.verify` raises, and
+        ServiceUnavailable while access keys can't be checked."""
         host = self._proxies.host(request, head) if self._proxies.is_any else None
         verifier = self._verifiers.get(signing_name)
         if verifier is None:
@@ -201,7 +204,8 @@ class SignedAccess:
 
 
 class EnforcedAccess(SignedAccess):
-    """Like SignedAccess, and also applies queue policies, which depend on the circumstances of each request."""
+    """Checks what `SignedAccess` does, and also applies queue policies, which depend on the circumstances of each
+    request."""
 
     mode = Mode.ENFORCED
 
@@ -221,8 +225,8 @@ def build_access(
     proxies: Sequence[Network] = (),
     is_verbose: bool = False,
 ) -> Access:
-    """The access control for a mode. `region` None = signatures for any region are accepted; `is_verbose`: a signature
-    mismatch error contains what should have been signed."""
+    """Returns the access control for a mode. Without a `region`, signatures for any region are accepted. With
+    `is_verbose`, a signature mismatch error contains what should have been signed."""
     if mode is Mode.OPEN:
         return OpenAccess(default_account)
     verifier = Verifier(credentials, clock, region=region, is_verbose=is_verbose)
@@ -232,7 +236,8 @@ def build_access(
 
 
 def _forwarded_for(request: Request, head: Head) -> bytes | None:
-    """The addresses in X-Forwarded-For, in order. Each proxy may append a header line of its own to those before."""
+    """Returns the addresses in X-Forwarded-For, in order. Each proxy may append a header line of its own to those
+    before."""
     lines = [value for name, value in request.headers if name.lower() == _FORWARDED_FOR]
     return b",".join(lines) if lines else head.get(_FORWARDED_FOR)
 

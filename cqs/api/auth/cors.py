@@ -31,7 +31,7 @@ _EXPOSED = b"x-amzn-RequestId, x-amzn-query-error"
 
 
 class Unsigned(Enum):
-    """From where requests without a signature are accepted: a web page could forge those."""
+    """Tells from where requests without a signature are accepted: a web page could forge those."""
 
     NOWHERE = "nowhere"
     LOOPBACK = "loopback"
@@ -40,8 +40,9 @@ class Unsigned(Enum):
 
 
 class Origins:
-    """The listed origins: `scheme://host[:port]`, `:*` for any port, `*` for all. `own_urls` are those that the
-    operator gave the server; their names are no stranger's, but their pages are not thereby listed."""
+    """Decides which web pages may call the API. An allowed origin is `scheme://host[:port]`, with `:*` for any port, or
+    `*` for all. `own_urls` are those that the operator gave the server; their names are no stranger's, but their pages
+    are not thereby listed."""
 
     def __init__(
         self, allowed: Sequence[str] = LOCAL, unsigned: Unsigned = Unsigned.NOWHERE, own_urls: Sequence[str] = ()
@@ -58,7 +59,7 @@ class Origins:
         self._allowed = re.compile("|".join(patterns).encode(), re.IGNORECASE) if patterns else None
 
     def check(self, head: Head, method: bytes) -> None:
-        """Raises OriginRefused."""
+        """Refuses, with OriginRefused, a request that a browser may have sent for a page that is not listed."""
         origin = head.get(b"origin")
         if origin is not None:
             if not self._is_allowed(origin):
@@ -69,14 +70,14 @@ class Origins:
             self._check_host(head.get(b"host", b"").lower())
 
     def _check_host(self, host: bytes) -> None:
-        """Browsers send Origin with every POST, but over plain http send nothing that identifies a page's GET to its
-        own host."""
+        """Refuses a GET whose Host header suggests that a web page sent it. Browsers send Origin with every POST, but
+        over plain http send nothing that identifies a page's GET to its own host."""
         is_listed = self._is_allowed(b"http://" + host) or self._is_allowed(b"https://" + host)
-        if not (is_listed or self._is_fine(_PORT.sub(b"", host))):
+        if not (is_listed or self._is_safe_host(_PORT.sub(b"", host))):
             raise OriginRefused(host.decode("latin-1")[:200])
 
-    def _is_fine(self, name: bytes) -> bool:
-        """Whether a host is acceptable. Names are; on a loopback-only server only those of this machine or of a
+    def _is_safe_host(self, name: bytes) -> bool:
+        """Returns whether a host is acceptable. Names are; on a loopback-only server only those of this machine or of a
         container, which nobody can point to loopback in the DNS. Addresses are, except two kinds that reach loopback
         although browsers do not treat them as loopback, and so send a page's requests there unmarked: the unspecified
         address, and IPv4 addresses written as IPv6."""
@@ -89,7 +90,7 @@ class Origins:
         return not address.is_unspecified and getattr(address, "ipv4_mapped", None) is None
 
     def cors_headers(self, head: Head) -> Headers:
-        """The headers that let the page read the answer; none for callers that are not pages, or not listed."""
+        """Returns the headers that let the page read the answer; none for callers that are not pages, or not listed."""
         origin = head.get(b"origin")
         if origin is None or not self._is_allowed(origin):
             return []
@@ -100,7 +101,8 @@ class Origins:
         ]
 
     def preflight_headers(self, head: Head) -> Headers:
-        """The headers that answer OPTIONS with what a listed page may send; sent in addition to `cors_headers`."""
+        """Returns the headers that answer OPTIONS with what a listed page may send; sent in addition to
+        `cors_headers`."""
         asked = head.get(b"access-control-request-headers", b"*")
         return [
             (b"Access-Control-Allow-Methods", b"GET, POST, OPTIONS"),

@@ -39,7 +39,7 @@ _log = structlog.get_logger("cqs.api")
 
 
 class RefusalLog:
-    """Belongs to one event loop."""
+    """Logs the calls that failed authentication or authorization, at a limited rate. Belongs to one event loop."""
 
     def __init__(self, clock: Clock, accounts: Accounts | None, proxies: Proxies) -> None:
         self._clock = clock
@@ -50,7 +50,7 @@ class RefusalLog:
         self._suppressed = 0
 
     def log(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
-        """Does nothing unless the error is a refusal."""
+        """Logs who was refused, and why. Does nothing unless the error is a refusal."""
         if isinstance(error, errors.QueueDoesNotExist) and error.is_hidden:
             error = errors.AccessDenied("The queue is another account's. The caller was told that it does not exist.")
         if not isinstance(error, _REFUSALS):
@@ -81,8 +81,8 @@ class RefusalLog:
 
 
 def _find_resource(request: Request) -> str:
-    """The name, ARN or path of a URL that the request gives; "" if it has none that is well-formed. A stranger's body
-    is not decoded, and only its ends are searched."""
+    """Returns the name, ARN or path of a URL that the request gives; "" if it has none that is well-formed. A
+    stranger's body is not decoded, and only its ends are searched."""
     target, body = request.target[:SEARCHED_BYTES], request.body
     named = _NAMED.search(b"&".join((target, body[:SEARCHED_BYTES], body[-SEARCHED_BYTES:])))
     given = (named[1] or named[2]) if named else target.partition(b"?")[0].rstrip(b"/")

@@ -54,7 +54,7 @@ _DUMMY = Credential(key_id="", secret=b"a secret that no client has", caller=Cal
 
 
 class SigningKey:
-    """The signing key for one day, region and service. Its `repr` does not reveal it."""
+    """Holds the signing key for one day, region and service. Its `repr` does not reveal it."""
 
     __slots__ = ("_hmac",)
 
@@ -72,10 +72,10 @@ class SigningKey:
 
 
 class Credentials(Protocol):
-    """The source of access keys."""
+    """Looks up access keys for the verifier."""
 
     def find(self, key_id: str) -> Credential | None:
-        """The key, or None when it is unknown or disabled."""
+        """Returns the key, or None when it is unknown or disabled."""
 
 
 class Verifier:
@@ -101,7 +101,7 @@ class Verifier:
         self._keys: dict[tuple[str, bytes], tuple[bytes, SigningKey]] = {}
 
     def copy_for(self, service: str) -> Verifier:
-        """The same, for requests that are signed for another service."""
+        """Returns a copy of this verifier for requests that are signed for another service."""
         other = copy(self)
         other._service, other._keys = service.encode(), {}
         return other
@@ -115,9 +115,9 @@ class Verifier:
         host: bytes | None = None,
         head: Head | None = None,
     ) -> Credential:
-        """The credential that signed this request. `target` is the raw request target; `host` replaces the Host header
-        where a trusted proxy reports which host was signed; `head` holds the headers by lower-case name, if none is
-        repeated.
+        """Returns the credential that signed this request. `target` is the raw request target; `host` replaces the Host
+        header where a trusted proxy reports which host was signed; `head` holds the headers by lower-case name, if none
+        is repeated.
 
         Raises MissingAuthenticationToken (unsigned), IncompleteSignature (malformed, or Version 2), RequestExpired (a
         presigned URL), InvalidClientTokenId (unknown or disabled key, wrong session token), SignatureDoesNotMatch (all
@@ -146,7 +146,7 @@ class Verifier:
         return self._check_signature(dated, signature, token, target_lines, values, body)
 
     def present(self, key_id: str) -> Credential:
-        """The key as of now. Raises InvalidClientTokenId when it is unknown or disabled, ServiceUnavailable."""
+        """Returns the key as of now. Raises InvalidClientTokenId when it is unknown or disabled, ServiceUnavailable."""
         credential = self._credentials.find(key_id)
         if credential is None:
             raise InvalidClientTokenId
@@ -224,8 +224,8 @@ class Verifier:
         return hashlib.sha256(body).hexdigest().encode()
 
     def _signing_key(self, credential: Credential, dated: DatedClaim) -> SigningKey:
-        """The signing key for the claim's scope. Cached, so that a scope is checked once per access key; a new secret
-        makes a new signing key. Raises SignatureDoesNotMatch when the scope is not one of this server."""
+        """Returns the signing key for the claim's scope. Cached, so that a scope is checked once per access key; a new
+        secret makes a new signing key. Raises SignatureDoesNotMatch when the scope is not one of this server."""
         claim = dated.claim
         name = (credential.key_id, claim.scope)
         cached = self._keys.get(name)
@@ -252,7 +252,8 @@ class Verifier:
 
 
 def _skew_error(time: Timestamp, now_ms: int) -> SignatureDoesNotMatch:
-    """The error for a time too far from this server's, as in SQS: for RequestExpired, Go's SDK corrects no clock."""
+    """Returns the error for a time too far from this server's, as in SQS: for RequestExpired, Go's SDK corrects no
+    clock."""
     signed, now_s = time.text.decode(), now_ms // 1_000
     if now_ms > time.at_ms:
         limit = (

@@ -41,7 +41,8 @@ _PLAIN_PATH = re.compile(rb"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~-]+)+/?")
 
 
 def by_name(headers: Headers) -> Head:
-    """Values by lower-case name; the values of a repeated name are trimmed and joined by commas."""
+    """Returns the headers' values by lower-case name; the values of a repeated name are trimmed and joined by
+    commas."""
     values: dict[bytes, bytes] = {}
     for name, value in headers:
         name = name.lower()
@@ -53,7 +54,8 @@ def by_name(headers: Headers) -> Head:
 
 
 def query_pairs(query: bytes) -> list[tuple[bytes, bytes]]:
-    """Decoded names and values, in the order sent. Raises IncompleteSignature for more than QUERY_MEMBERS_MAX."""
+    """Returns the query's decoded names and values, in the order sent. Raises IncompleteSignature for more than
+    QUERY_MEMBERS_MAX."""
     if query.count(b"&") >= QUERY_MEMBERS_MAX:
         raise IncompleteSignature(f"The query has more than {QUERY_MEMBERS_MAX} members.")
     pairs = []
@@ -65,13 +67,14 @@ def query_pairs(query: bytes) -> list[tuple[bytes, bytes]]:
 
 
 def canonical_query(pairs: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Re-encoded by RFC 3986, then sorted by name, then value."""
+    """Returns the query as it is signed: re-encoded by RFC 3986, then sorted by name, then value."""
     encoded = sorted((quote(name, safe="~"), quote(value, safe="~")) for name, value in pairs)
     return "&".join([f"{name}={value}" for name, value in encoded]).encode()
 
 
 def canonical_path(path: bytes) -> bytes:
-    """Dots and double slashes are resolved; then each segment, already encoded by the client, is encoded once more."""
+    """Returns the path as it is signed. Dots and double slashes are resolved; then each segment, already encoded by the
+    client, is encoded once more."""
     if path == b"/" or _PLAIN_PATH.fullmatch(path):
         return path
     cached: list[bytes] = []
@@ -85,8 +88,8 @@ def canonical_path(path: bytes) -> bytes:
 
 
 class SignedHeaders:
-    """The names of the headers that a client signs, and a precompiled template for its canonical requests. Cached,
-    because clients keep signing the same headers."""
+    """Holds the names of the headers that a client signs, and a precompiled template for its canonical requests.
+    Cached, because clients keep signing the same headers."""
 
     __slots__ = ("_amz_count", "_pick", "_template", "names", "text")
 
@@ -99,9 +102,9 @@ class SignedHeaders:
         self._amz_count = self.text.count(AMZ)
 
     def canonical(self, target_lines: tuple[bytes, bytes, bytes], values: Head, payload: bytes) -> bytes:
-        """The canonical request. `target_lines`: method, path and query, already canonical; `payload`: the hash of the
-        body. Raises SignatureDoesNotMatch when a signed header is missing, or when the host or an x-amz-* header that
-        was sent is not signed."""
+        """Returns the canonical request. `target_lines`: method, path and query, already canonical; `payload`: the hash
+        of the body. Raises SignatureDoesNotMatch when a signed header is missing, or when the host or an x-amz-* header
+        that was sent is not signed."""
         if b"host" not in self.names:
             raise SignatureDoesNotMatch("'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.")
         try:
@@ -144,7 +147,8 @@ _MEMBERS = (
 
 
 class Claim(NamedTuple):
-    """A claim, not yet verified. `scope` is day/region/service/terminator as sent."""
+    """A claim is what a request says about its key, scope and signed headers, not yet verified. `scope` is
+    day/region/service/terminator as sent."""
 
     key_id: str
     scope: bytes
@@ -156,14 +160,14 @@ class Claim(NamedTuple):
 
 
 class Timestamp(NamedTuple):
-    """When a request was signed: the text that is signed, and milliseconds since the epoch."""
+    """Tells when a request was signed: the text that is signed, and milliseconds since the epoch."""
 
     text: bytes
     at_ms: int
 
 
 class DatedClaim(NamedTuple):
-    """A claim with its time: the same for all requests that a client signs within one second."""
+    """Holds a claim with its time: the same for all requests that a client signs within one second."""
 
     claim: Claim
     time: Timestamp
@@ -174,13 +178,14 @@ class DatedClaim(NamedTuple):
 
 
 def date_claim(claim: Claim, time: Timestamp) -> DatedClaim:
+    """Joins a claim with its time, and builds the start of the string to sign."""
     preamble = b"\n".join((ALGORITHM, time.text, claim.scope, b""))
     return DatedClaim(claim, time, preamble, claim.day == time.text[:8])
 
 
 @lru_cache(maxsize=1_024)
 def parse_claim(credential: bytes, signed_text: bytes) -> Claim:
-    """Raises IncompleteSignature when either is malformed."""
+    """Parses the Credential and SignedHeaders of a signature. Raises IncompleteSignature when either is malformed."""
     parts = credential.rsplit(b"/", 4)
     if len(parts) != 5 or not all(parts) or not _VISIBLE.fullmatch(credential):
         raise IncompleteSignature(
@@ -195,7 +200,7 @@ def parse_claim(credential: bytes, signed_text: bytes) -> Claim:
 
 
 def split_reordered(authorization: bytes) -> tuple[bytes, bytes]:
-    """The claim and the signature of an Authorization header whose signature is not its last member. Raises
+    """Returns the claim and the signature of an Authorization header whose signature is not its last member. Raises
     IncompleteSignature."""
     found = _INNER_SIGNATURE.search(authorization)
     if found is None or len(authorization) > CLAIM_BYTES_MAX:
@@ -205,7 +210,7 @@ def split_reordered(authorization: bytes) -> tuple[bytes, bytes]:
 
 @lru_cache(maxsize=1_024)
 def parse_authorization(head: bytes) -> Claim:
-    """The claim in an Authorization header up to its signature."""
+    """Returns the claim in an Authorization header up to its signature."""
     algorithm, _, text = head.partition(b" ")
     members = {}
     for member in _SEPARATOR.split(text.lstrip(b" ")):
@@ -220,7 +225,7 @@ def parse_authorization(head: bytes) -> Claim:
 
 
 def parse_presigned(pairs: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
-    """The X-Amz-* members of a presigned URL. Raises IncompleteSignature when one is missing or repeated."""
+    """Returns the X-Amz-* members of a presigned URL. Raises IncompleteSignature when one is missing or repeated."""
     members: dict[bytes, bytes] = {}
     for name, value in pairs:
         if name.startswith(b"X-Amz-"):
@@ -235,7 +240,7 @@ def parse_presigned(pairs: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
 
 @lru_cache(maxsize=256)
 def parse_timestamp(text: bytes) -> Timestamp:
-    """Raises IncompleteSignature unless it is a time like 20261127T120000Z."""
+    """Parses the time of a signature. Raises IncompleteSignature unless it is a time like 20261127T120000Z."""
     try:
         if not _ISO_TIME.fullmatch(text):
             raise ValueError
@@ -246,7 +251,7 @@ def parse_timestamp(text: bytes) -> Timestamp:
 
 
 def parse_dated_claim(claim_text: bytes, values: Head) -> DatedClaim:
-    """The claim of an Authorization header up to its signature, at the time in X-Amz-Date, else in Date. Raises
+    """Returns the claim of an Authorization header up to its signature, at the time in X-Amz-Date, else in Date. Raises
     IncompleteSignature when it is malformed, or when the time is missing or not signed."""
     date = values.get(b"x-amz-date")
     if date is not None:
@@ -284,7 +289,7 @@ def format_timestamp(at_s: int) -> str:
 
 
 def malformed(authorization: bytes) -> IncompleteSignature:
-    """The error for an Authorization header that is not a valid Version 4 header."""
+    """Returns the error for an Authorization header that is not a valid Version 4 header."""
     if authorization.startswith(b"AWS "):
         return IncompleteSignature(NO_V2)
     if not authorization.startswith(ALGORITHM + b" "):
@@ -300,7 +305,7 @@ def malformed(authorization: bytes) -> IncompleteSignature:
 
 
 def unsigned(query: bytes, values: Head, body: bytes) -> IncompleteSignature | MissingAuthenticationToken:
-    """The error for a request that carries no Version 4 signature."""
+    """Returns the error for a request that carries no Version 4 signature."""
     form = body if b"urlencoded" in values.get(b"content-type", b"") else b""
     if b"SignatureVersion=" in query or b"SignatureVersion=" in form or b"AWSAccessKeyId=" in query:
         return IncompleteSignature(NO_V2)

@@ -40,6 +40,8 @@ _TLS.check_hostname, _TLS.verify_mode = False, ssl.CERT_NONE
 
 
 class Purpose(StrEnum):
+    """Tells why one server of a pair connects to the other."""
+
     FORWARD = "forward"
     PROBE = "probe"
     END_WAITS = "end-waits"
@@ -47,33 +49,37 @@ class Purpose(StrEnum):
 
 
 class Origin(NamedTuple):
-    """What a server knows of a client by its connection."""
+    """Holds what a server knows of a client by its connection."""
 
     address: str = ""
     is_secure: bool = False
 
 
 class Opened(NamedTuple):
+    """Holds a connection after its handshake, and whether the other server said that it serves."""
+
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
     is_serving: bool
 
 
 def seal_key(key: bytes, master: Cipher | None) -> bytes:
-    """As it is announced."""
+    """Returns the peer key as it is announced in the database: encrypted, if there is a master key."""
     return master.encrypt(key, "peer key") if master and key else key
 
 
 def open_key(announced: bytes, master: Cipher | None) -> bytes:
-    """Unchanged if it is in the clear; also if it can't be decrypted, so that the handshake fails."""
+    """Decrypts an announced peer key. It is returned unchanged if it is in the clear, and also if it can't be
+    decrypted, so that the handshake fails."""
     with suppress(DecryptionFailed):
         return master.decrypt(announced, "peer key") if master else announced
     return announced
 
 
 async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Opened:
-    """Needs a task. Raises OSError unless the server with this key answers within HANDSHAKE_S_MAX. The first look-up
-    of its name gets as long again, and no longer, since another of its URLs may need none."""
+    """Connects to another server, and performs the handshake. It must run in a task. Raises OSError unless the server
+    with this key answers within HANDSHAKE_S_MAX. The first look-up of its name gets as long again, and no longer, since
+    another of its URLs may need none."""
     parts, writer, nonce = urlsplit(url), None, _draw_nonce()
     host = parts.hostname or ""
     addresses = await RESOLVER.resolve(host, HANDSHAKE_S_MAX)
@@ -112,7 +118,8 @@ async def _open(
 
 
 class Host(NamedTuple):
-    """What the accepting side needs of its server. `read_fingerprint`: SHA-256 of its certificate; b"" without TLS."""
+    """Holds what the accepting side needs of its server. `read_fingerprint`: SHA-256 of its certificate; b"" without
+    TLS."""
 
     key: bytes
     read_fingerprint: Callable[[], bytes]
@@ -120,7 +127,7 @@ class Host(NamedTuple):
 
 
 class Greeter(asyncio.Protocol):
-    """The accepting side of a connection that has begun with PREFACE. It closes if the proof is wrong."""
+    """Answers the handshake on a connection that has begun with PREFACE. It closes if the proof is wrong."""
 
     _transport: asyncio.Transport
 
@@ -186,11 +193,11 @@ class Greeter(asyncio.Protocol):
             self.abort()
 
     def end_forwarded_wait(self) -> None:
-        """It has no request yet."""
+        """Does nothing, since there is no request yet."""
 
 
 class _ClientTransport:
-    """A server's transport, which tells of its client where it is asked about the other end."""
+    """Wraps a connection from another server, so that it reports the client's address and TLS as its own."""
 
     def __init__(self, transport: asyncio.Transport, origin: Origin) -> None:
         self._transport = transport
@@ -210,5 +217,6 @@ def _draw_nonce() -> bytes:
 
 
 def _prove(key: bytes, parts: list[bytes]) -> bytes:
-    """The lengths keep one list from passing for another, and so an answer from passing for a claim."""
+    """Returns the HMAC of the parts, each preceded by its length. The lengths keep one list from passing for another,
+    and so an answer from passing for a claim."""
     return hmac.digest(key, b"".join(b"%d:%b" % (len(part), part) for part in parts), "sha256").hex().encode()

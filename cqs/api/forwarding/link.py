@@ -26,8 +26,8 @@ _OF_ONE_HOP = frozenset({b"connection", b"keep-alive", b"transfer-encoding", b"c
 
 
 class Upstream:
-    """One connection. Coroutines raise OSError; a request may have had its effect then. The `on_` methods are
-    httptools' callbacks."""
+    """Sends requests to another server over one connection, and reads their responses. Coroutines raise OSError; a
+    request may have had its effect then. The `on_` methods are httptools' callbacks."""
 
     def __init__(self, opened: Opened, origin: Origin) -> None:
         self._reader, self._writer, _ = opened
@@ -48,11 +48,11 @@ class Upstream:
 
     @property
     def is_refusal(self) -> bool:
-        """Whether the response says that the server has done nothing, since it is not active."""
+        """Returns whether the response says that the server has done nothing, since it is not active."""
         return self.status == 503 and STANDBY in self.headers
 
     async def ask(self, request: Request) -> None:
-        """Returns when the head of the response has arrived."""
+        """Sends the request, and returns when the head of the response has arrived."""
         self.status, self.headers, self.length, self._parts = 0, [], None, []
         self._is_complete = self.is_reusable = False
         self._parser = httptools.HttpResponseParser(self)
@@ -62,14 +62,14 @@ class Upstream:
         self._is_complete |= request.method == b"HEAD"
 
     async def read(self) -> bytes:
-        """The next part of the body; b"" = it has ended."""
+        """Returns the next part of the body; b"" means that it has ended."""
         while not (self._parts or self._is_complete):
             await with_timeout(STALLED_S_MAX, self._receive())
         parts, self._parts = self._parts, []
         return b"".join(parts)
 
     def abort(self) -> None:
-        """Idempotent."""
+        """Closes the connection at once. Idempotent."""
         self.is_reusable, self._parser = False, None
         self._writer.transport.abort()
 
@@ -102,8 +102,8 @@ class Upstream:
 
 
 def _serialize(request: Request) -> bytes:
-    """With the headers as they came, since any may be signed. One that would close the connection is left out if it
-    can't be."""
+    """Returns the request's bytes, with the headers as they came, since any may be signed. The Connection header is
+    left out unless it may be signed."""
     headers, body = request.headers or list((request.head or {}).items()), request.body
     names = request.head or index_headers(headers)
     if b"connection" in names and b"connection" not in names.get(b"authorization", b"") + request.target:
@@ -115,7 +115,8 @@ def _serialize(request: Request) -> bytes:
 
 
 class Link:
-    """Belongs to one event loop."""
+    """Pools the connections to one other server, and knows whether that server is reachable and serves. Belongs to one
+    event loop."""
 
     def __init__(self, server: PairServer, clock: Clock, is_secure: bool, idle_s_max: float) -> None:
         """`is_secure`: this server has TLS, and so uses no connection without. `idle_s_max` is shorter than the other's
@@ -136,7 +137,7 @@ class Link:
 
     @property
     def has_address(self) -> bool:
-        """False if settings or versions rule out any connection."""
+        """Returns whether there is a URL to try. Settings or versions may rule out any connection."""
         return bool(self._urls)
 
     @property
@@ -180,8 +181,9 @@ class Link:
                 task.cancel()
 
     async def acquire(self, origin: Origin) -> Upstream | None:
-        """A connection for one exchange, to be released; None if there is none now. A burst of calls opens few at a
-        time, and mostly takes those that others have released: thousands of handshakes at once would all time out."""
+        """Returns a connection for one exchange, to be released; None if there is none now. A burst of calls opens few
+        at a time, and mostly takes those that others have released: thousands of handshakes at once would all time
+        out."""
         upstream = self._take_idle(origin)
         if upstream is None:
             async with self._connecting:
@@ -201,7 +203,8 @@ class Link:
         return None
 
     async def _connect(self, origin: Origin) -> Upstream | None:
-        """Whether a server that is slow to answer still serves is left to the probes."""
+        """Opens a connection, or returns None if the server can't be reached or does not serve. Whether a server that
+        is slow to answer still serves is left to the probes."""
         try:
             opened = await asyncio.ensure_future(
                 handshake.connect(self._urls[0], self.server.peer_key, Purpose.FORWARD, origin)
@@ -217,6 +220,7 @@ class Link:
         return None
 
     def release(self, upstream: Upstream) -> None:
+        """Returns a connection to the pool, or closes it if it can't be kept."""
         self._busy.discard(upstream)
         if upstream.is_reusable and self._idle_s_max and self._idle_count < IDLE_MAX:
             self._idle_count += 1
@@ -231,7 +235,8 @@ class Link:
                 upstream.abort()
 
     def close(self) -> None:
-        """Responses that have begun are still read."""
+        """Closes the idle connections and those that still await a response. Responses that have begun are still
+        read."""
         self.is_serving, self._idle_s_max = False, 0
         self.abort_unanswered()
         self._close_idle(float("inf"))

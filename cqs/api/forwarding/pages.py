@@ -22,7 +22,8 @@ HOLD_S = 2.0
 def build_forwarding_app(
     relay: Relay | None, limits: HttpLimits, show_refusal: Callable[[web.Request], web.Response]
 ) -> web.Application:
-    """An application for any mount. `show_refusal` answers while no server is found, or there is no relay."""
+    """Builds an application that forwards every request of its mount to the active server. `show_refusal` answers while
+    no server is found, or there is no relay."""
 
     async def serve(request: web.Request) -> web.StreamResponse:
         if relay is None or (exchange := find_exchange(request)) is None:
@@ -47,6 +48,6 @@ def build_forwarding_app(
 
 
 def _to_relative(target: str) -> str:
-    """A proxy may have removed a prefix."""
+    """Returns a relative URL for the same page, since a proxy may have removed a prefix."""
     path, mark, query = target.partition("?")
     return f"./{path.rpartition('/')[2]}{mark}{query}"

@@ -30,7 +30,8 @@ _log = structlog.get_logger("cqs.election")
 
 
 class PartitionWatch:
-    """One server's part in that exchange. Belongs to one event loop."""
+    """Asks for the term, or hands it over, when clients call only a standby that can't reach the active server. Belongs
+    to one event loop."""
 
     def __init__(self, election: Election, peers: Peers, clock: Clock) -> None:
         self._election, self._peers, self._clock = election, peers, clock
@@ -41,7 +42,8 @@ class PartitionWatch:
         """For the server to set at each call."""
 
     def check(self, *, is_serving: bool, is_holding: bool) -> None:
-        """Call it several times a second."""
+        """Updates whether this server is idle or wanted, and starts a handover if one is due. Call it several times a
+        second."""
         election, now_s = self._election, self._clock.monotonic_s()
         is_called, self.is_called = self.is_called or is_holding, False
         if is_called:

@@ -28,7 +28,8 @@ TROUBLE_S = 10.0
 
 
 class Peers:
-    """Belongs to one event loop."""
+    """Keeps a link to each other server of the pair, and probes them to find the one that serves. Belongs to one event
+    loop."""
 
     def __init__(
         self, election: Election, clock: Clock, is_secure: bool, keep_alive_s: float, master: Cipher | None = None
@@ -50,7 +51,7 @@ class Peers:
 
     @property
     def is_term_offered(self) -> bool:
-        """Whether the active server can't be reached, and would hand over to this one (`partition`)."""
+        """Returns whether the active server can't be reached, and would hand over to this one (`partition`)."""
         link, election = self._find_cut_off(), self._election
         if link is None or not (link.has_address and election.is_store_reached):
             return False
@@ -59,7 +60,7 @@ class Peers:
 
     @property
     def trouble(self) -> str:
-        """As sentences; "" = none."""
+        """Describes, in sentences, the servers that have been unreachable for TROUBLE_S; "" if there are none."""
         since_s = self._clock.monotonic_s() - TROUBLE_S
         return " ".join(_describe(link) for link in self._links.values() if link.problem and link.failed_s < since_s)
 
@@ -73,8 +74,8 @@ class Peers:
         return None
 
     def explain_cut_off(self, since_s: float = 0.0) -> str:
-        """A sentence if the active server has renewed its term since then although it can't be reached, and means to
-        keep it, so that waiting is of no use; else ""."""
+        """Explains why waiting is of no use, or returns "". It is of no use if the active server can't be reached, has
+        renewed its term since `since_s`, and means to keep it."""
         link = self._find_cut_off(since_s)
         return "" if link is None or self.is_term_offered else _describe(link)
 
@@ -86,7 +87,7 @@ class Peers:
         return None
 
     def search(self) -> None:
-        """Has them probed soon."""
+        """Has the other servers probed soon."""
         self._is_wanted.set()
 
     async def run(self) -> None:
@@ -106,8 +107,9 @@ class Peers:
                 self._forget(key)
 
     def follow_election(self) -> None:
-        """Calls that a hung server has not answered are given up once it has been replaced, or has failed its
-        probes for TROUBLE_S: a proxy between the servers keeps TCP from noticing a partition."""
+        """Brings the links in line with the servers that the election lists. Calls that a hung server has not answered
+        are given up once it has been replaced, or has failed its probes for TROUBLE_S: a proxy between the servers
+        keeps TCP from noticing a partition."""
         since_s = self._clock.monotonic_s() - TROUBLE_S
         listed = {_identify(one): self._open(one) for one in self._election.servers if not one.is_me}
         for key, server in listed.items():

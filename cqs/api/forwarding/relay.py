@@ -37,12 +37,14 @@ Dispatch = Callable[[Request], Awaitable[Reply]]
 
 
 class Passed(NamedTuple):
+    """Hands a held request back to this server's dispatcher, which serves by now."""
+
     dispatch: Dispatch
     request: Request
 
 
 class Relay:
-    """Belongs to one event loop."""
+    """Forwards calls to the active server, and holds them while there is none. Belongs to one event loop."""
 
     def __init__(
         self, peers: Peers, clock: Clock, find_local: Callable[[], Dispatch | None], hold_s: float, limits: HttpLimits
@@ -67,9 +69,10 @@ class Relay:
     async def pass_on(
         self, request: Request, waited_s: float, outlasts_client: bool, hold_s_max: float = math.inf
     ) -> Reply | Passed:
-        """The answer of another server, or what this one's dispatcher is to serve. `waited_s`: how long the call has
-        been with that. `outlasts_client`: if it can be forwarded at once, a close by its client does not end it, as
-        that may be a half-close. Raises NotServing if it has had no effect, ServiceUnavailable if that is unknown."""
+        """Forwards a call and returns the other server's answer, or `Passed` if this server has become active.
+        `waited_s`: how long the call has been with that. `outlasts_client`: if it can be forwarded at once, a close by
+        its client does not end it, as that may be a half-close. Raises NotServing if it has had no effect,
+        ServiceUnavailable if that is unknown."""
         held_s = read_held_ms(request.head or index_headers(request.headers)) / 1_000
         began_s = self._clock.monotonic_s() - waited_s - held_s
         until_s = began_s + waited_s + min(self._hold_s, hold_s_max)
@@ -94,7 +97,8 @@ class Relay:
             self.away_count -= 1
 
     async def _find_server(self, request: Request, until_s: float) -> Dispatch | Link:
-        """Raises NotServing if there is none in time, or the client has gone: it may have repeated its call."""
+        """Waits for a server that serves, which may be this one. Raises NotServing if there is none in time, or the
+        client has gone: it may have repeated its call."""
         client, size, since_s = request.client, len(request.body), self._clock.monotonic_s()
         while client.is_client_there() and not client.is_forwarded:
             if server := self._find_local() or self._peers.find_serving():
@@ -120,7 +124,7 @@ class Relay:
         return not self.is_holding or self._clock.monotonic_s() >= until_s or bool(self._peers.explain_cut_off(since_s))
 
     def _tick(self) -> None:
-        """One timer serves all held calls."""
+        """Wakes the held calls that have a server now, or must give up. One timer serves all held calls."""
         self._timer = asyncio.get_running_loop().call_later(TICK_S, self._tick) if self._held else None
         is_over = self._find_local() or self._peers.find_serving() or not self.is_holding
         if self._held and not is_over:
@@ -131,8 +135,9 @@ class Relay:
                 woken.set()
 
     async def _forward(self, link: Link, request: Request, outlasts_client: bool) -> Reply | None:
-        """None: the call has had no effect there. A large answer is left with the other server until the client reads
-        it, so that this one needs no memory for it, and that one learns if it is lost. Raises ServiceUnavailable."""
+        """Sends the request over the link, and returns the reply, or None if the call has had no effect there. A large
+        answer is left with the other server until the client reads it, so that this one needs no memory for it, and
+        that one learns if it is lost. Raises ServiceUnavailable."""
         client = request.client
         if (upstream := await link.acquire(Origin(request.peer, request.is_secure))) is None:
             return None
@@ -163,7 +168,7 @@ class Relay:
 
 
 class _Rest:
-    """A `Rest`."""
+    """Streams the rest of a large reply from the other server (`cqs.api.request.Rest`)."""
 
     def __init__(self, link: Link, upstream: Upstream, client: Client) -> None:
         self._link, self._upstream, self._client = link, upstream, client

@@ -55,7 +55,7 @@ class Acceptor:
 
     @property
     def pending(self) -> int:
-        """How many accepted connections do not have their protocol yet."""
+        """Returns how many accepted connections do not have their protocol yet."""
         return len(self._pending)
 
     def close(self) -> None:
@@ -84,7 +84,7 @@ class Acceptor:
                 return
 
     def _accept_one(self) -> bool:
-        """Whether another may follow at once."""
+        """Accepts a waiting connection, and returns whether another may follow at once."""
         try:
             accepted, peer = self._listening.accept()
         except (BlockingIOError, InterruptedError):
@@ -116,7 +116,8 @@ class Acceptor:
 
 
 class TlsAcceptor(Acceptor):
-    """Serves one listening socket. `factory` creates the protocol of a connection whose handshake is complete."""
+    """Accepts connections on one listening socket, and performs their TLS handshakes within the limits. `factory`
+    creates the protocol of a connection whose handshake is complete."""
 
     def __init__(
         self,

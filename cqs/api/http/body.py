@@ -22,7 +22,8 @@ from cqs.api.http.memory_budget import MemoryBudget
 
 
 class Body:
-    """A body being received. It holds a reservation in the memory budget until `release`."""
+    """Reads one request's body within the limits on size, time and memory. It holds a reservation in the memory budget
+    until `release`."""
 
     __slots__ = ("_content", "_due", "_is_shed", "_limits", "_reservation")
 
@@ -34,9 +35,9 @@ class Body:
         self._due: asyncio.Timeout | None = None
 
     async def read(self) -> bytes:
-        """The whole body; call it once. Raises RequestEntityTooLarge, RequestTimeout, CrowdedOut, and BadRequest when
-        the body is cut off or its chunks are malformed. aiohttp raises RuntimeError if the client disconnected before
-        reading began."""
+        """Returns the whole body; call it once. Raises RequestEntityTooLarge, RequestTimeout, RequestShed, and
+        BadRequest when the body is cut off or its chunks are malformed. aiohttp raises RuntimeError if the client
+        disconnected before reading began."""
         try:
             if self._content.is_eof():
                 body = self._content.read_nowait()
@@ -51,12 +52,13 @@ class Body:
         return body
 
     def release(self) -> None:
-        """Idempotent."""
+        """Returns the body's memory to the budget. Idempotent."""
         self._reservation.release()
 
     async def _read_slowly(self) -> bytes:
-        """On failure, the content keeps the error, whose traceback references this frame, in a cycle. The frame
-        therefore drops the bytes; otherwise they would stay until a full garbage collection."""
+        """Reads a body that is still arriving, under its deadlines. On failure, the content keeps the error, whose
+        traceback references this frame, in a cycle. The frame therefore drops the bytes; otherwise they would stay
+        until a full garbage collection."""
         limits = self._limits
         start_s = asyncio.get_running_loop().time()
         body, chunk = bytearray(), b""
@@ -79,15 +81,15 @@ class Body:
             raise RequestShed
 
     def _shed(self) -> None:
-        """Another request needs the memory: moves the deadline to now."""
+        """Moves the deadline to now, because another request needs the memory."""
         self._is_shed = True
         if self._due is not None and not self._due.expired():
             self._due.reschedule(0)
 
 
 def open_body(request: web.BaseRequest, limits: HttpLimits) -> Body:
-    """The body of a request to an application mounted beside the API, on the budget of its connection; outside of
-    `HttpServer`, which happens only in tests, on a budget of its own."""
+    """Returns the body of a request to an application mounted beside the API, on the budget of its connection; outside
+    of `HttpServer`, which happens only in tests, on a budget of its own."""
     exchange = find_exchange(request)
     budget = MemoryBudget(limits.requests_bytes_max) if exchange is None else exchange.budget
     return Body(request.content, limits, budget)

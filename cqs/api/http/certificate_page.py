@@ -13,7 +13,7 @@ MOUNTS = PATH, "/" + FILE_NAME.format("*")
 
 
 def build_certificate_apps(keys: SigningKeys, stand_in_url: str) -> dict[str, web.Application]:
-    """By where they are mounted."""
+    """Returns the applications that serve the certificate, by where they are mounted."""
     own, of_sns = MOUNTS
     return {
         own: _build_app(keys, own, None),

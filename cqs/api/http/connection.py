@@ -48,17 +48,18 @@ _log = logging.getLogger("cqs.http")
 
 
 class Routes(Protocol):
-    """What becomes of a request whose head is complete."""
+    """Decides what becomes of a request whose head is complete."""
 
     def route(self, request: Request, is_http_11: bool) -> web.Server | HttpError:
-        """The server for the request, or why its head is refused."""
+        """Returns the server for the request, or why its head is refused."""
 
     def build_refusal(self, error: HttpError, request: Request) -> bytes:
-        """A whole response, which announces the end of the connection."""
+        """Returns a whole response, which announces the end of the connection."""
 
 
 class Connection(asyncio.Protocol):
-    """One client's connection. Its requests wait until `begin` is called."""
+    """Splits one client's input into requests, and has aiohttp serve them one at a time. Its requests wait until
+    `begin` is called."""
 
     _transport: asyncio.Transport
     _has_hung_up: Callable[[], object]
@@ -96,7 +97,8 @@ class Connection(asyncio.Protocol):
 
     @property
     def _is_held(self) -> bool:
-        """Whether no request may begin: there are no routes yet, or the client has not read the last response."""
+        """Returns whether no request may begin: there are no routes yet, or the client has not read the last
+        response."""
         return self._is_full or not self._has_routes
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -183,7 +185,7 @@ class Connection(asyncio.Protocol):
             self._close()
 
     def stop(self) -> None:
-        """The server is stopping: closes the connection, after the response if a request is being served."""
+        """Closes the connection for a stopping server, after the response if a request is being served."""
         self._is_stopping = True
         if self._exchange is None:
             self._close()
@@ -250,7 +252,7 @@ class Connection(asyncio.Protocol):
             self._due_s = self._loop.time() + self._limits.idle_s_max
 
     def _reserve_pipelined(self) -> None:
-        """Bytes that wait behind a request count towards the memory budget; if they are shed, the connection is
+        """Counts the bytes that wait behind a request towards the memory budget. If they are shed, the connection is
         aborted."""
         size = len(self._received)
         if size <= UNCOUNTED_BYTES:
@@ -290,7 +292,7 @@ class Connection(asyncio.Protocol):
             self._loop.call_soon(self._close_if_drained)
 
     def _close_if_drained(self) -> None:
-        """No more input will come: closes if no whole request is left to answer."""
+        """Closes the connection after the end of its input, if no whole request is left to answer."""
         if self._exchange is None:
             if not (self._is_held and self._received):
                 self._close()
@@ -345,8 +347,9 @@ def watch_hang_up(transport: asyncio.BaseTransport) -> Callable[[], object]:
 
 
 def close_if_written(transport: asyncio.Transport) -> None:
-    """If bytes are still buffered, pauses the protocol instead, which calls this again when it is resumed. Until then
-    the limits for unread responses apply; uvloop could not abort a transport that is closing."""
+    """Closes the transport if all its output is written. If bytes are still buffered, pauses the protocol instead,
+    which calls this again when it is resumed. Until then the limits for unread responses apply; uvloop could not abort
+    a transport that is closing."""
     if transport.is_closing():
         return
     if transport.get_write_buffer_size():

@@ -34,18 +34,18 @@ _POLL_S = 0.01
 
 
 class Reader(Protocol):
-    """A connection whose client has an answer to read."""
+    """Stands for a connection whose client has an answer to read."""
 
     def unread(self) -> int:
-        """Bytes buffered here."""
+        """Counts the bytes buffered here."""
 
     def abort(self) -> None:
         """Aborts the connection and frees the bytes."""
 
 
 class UnreadResponses:
-    """Belongs to one event loop. `held`: bytes at the last sweep; `aborted_count`: connections aborted since the
-    start."""
+    """Tracks buffered responses, and aborts the connections whose clients have stopped reading. Belongs to one event
+    loop. `held`: bytes at the last sweep; `aborted_count`: connections aborted since the start."""
 
     def __init__(self, bytes_max: int, stalled_s_max: float, is_needed: Callable[[], bool] = bool) -> None:
         """`is_needed`: whether receives wait for memory."""
@@ -57,10 +57,11 @@ class UnreadResponses:
         self.aborted_count = 0
 
     def enter(self, reader: Reader, now_s: float) -> None:
+        """Begins to watch a connection whose response is buffered."""
         self._left[reader] = (reader.unread(), now_s)
 
     def leave(self, reader: Reader) -> None:
-        """Idempotent."""
+        """Stops watching the connection. Idempotent."""
         self._left.pop(reader, None)
 
     def sweep(self, now_s: float) -> None:
@@ -100,12 +101,12 @@ SWEEP_S_MAX = 1.0
 
 
 class OpenConnection(Protocol):
-    """A connection, on the fast path or served by aiohttp. `address` is the client's."""
+    """Stands for a connection, on the fast path or served by aiohttp. `address` is the client's."""
 
     address: str
 
     def unread(self) -> int:
-        """Bytes of its answer that its client has not read yet."""
+        """Counts the bytes of its answer that its client has not read yet."""
 
     def abort(self) -> None:
         """Aborts it at once."""
@@ -114,11 +115,11 @@ class OpenConnection(Protocol):
         """Checks its deadline; called about every second."""
 
     def end_forwarded_wait(self) -> None:
-        """If its request was forwarded and waits for messages, has it answered now."""
+        """Has its request answered now, if that was forwarded and waits for messages."""
 
 
 class Connections:
-    """All open connections of a process: how many, from which addresses, and which have waited too long."""
+    """Tracks all open connections of a process: how many, from which addresses, and which have waited too long."""
 
     def __init__(self, limits: HttpLimits, is_memory_needed: Callable[[], bool] = bool) -> None:
         self._limits = limits
@@ -135,7 +136,8 @@ class Connections:
         return iter(list(self._open))
 
     def can_admit(self, address: str, pending: int = 0, pending_from_address: int = 0) -> bool:
-        """Whether one more connection is allowed, in addition to others that are being accepted and not counted yet."""
+        """Returns whether one more connection is allowed, in addition to others that are being accepted and not counted
+        yet."""
         limits = self._limits
         return (
             len(self._open) + pending < min(limits.connections_max, limits.files_max - self.count_others())
@@ -152,7 +154,7 @@ class Connections:
         return True
 
     def leave(self, connection: OpenConnection) -> None:
-        """Idempotent."""
+        """Stops counting the connection. Idempotent."""
         self.unread.leave(connection)
         if connection not in self._open:
             return

@@ -27,7 +27,8 @@ _STATUS = slice(len("HTTP/1.1 "), len("HTTP/1.1 400"))
 
 
 class Exchange(asyncio.Transport):
-    """One request and its response. Handlers find it as `request.transport`, which is None once it has ended."""
+    """Acts as aiohttp's transport for one request and its response. Handlers find it as `request.transport`, which is
+    None once it has ended."""
 
     def __init__(
         self,
@@ -55,12 +56,14 @@ class Exchange(asyncio.Transport):
         self.protocol.connection_made(self)
 
     def feed(self, data: bytes) -> None:
+        """Passes bytes of the request to aiohttp."""
         if data and not self._has_ended:
             self.protocol.data_received(data)
 
     def begin_response(self, response: web.StreamResponse) -> None:
-        """Call before a head is written. A request that offers an upgrade is the last of its connection, since what
-        follows may be in another protocol. Clients repeat what they pipelined (RFC 9112, 9.3.2)."""
+        """Marks the request as answered, and adds this server's headers. Call before a head is written. A request that
+        offers an upgrade is the last of its connection, since what follows may be in another protocol. Clients repeat
+        what they pipelined (RFC 9112, 9.3.2)."""
         self.is_answered = True
         response.headers["Server"] = SERVER
         if any(name.lower() == b"upgrade" for name, _ in self.request.headers):
@@ -68,15 +71,16 @@ class Exchange(asyncio.Transport):
             response.headers["Connection"] = "close"
 
     def end(self, *, is_kept: bool = False, problem: HttpError | None = None) -> None:
-        """Nothing is read or written any more. Only the first call counts."""
+        """Ends the exchange, so that nothing is read or written any more. Only the first call counts."""
         if not self._has_ended:
             self._has_ended, self.is_kept = True, is_kept
             self.problem = None if self.is_answered or problem is None else problem.with_traceback(None)
             asyncio.get_running_loop().call_soon(self._report_end, context=self._context)
 
     def _report_end(self) -> None:
-        """aiohttp never gets a reason: it would raise it where an answer is being written, and the error and that frame
-        would reference each other, and the answer, until a full garbage collection."""
+        """Tells aiohttp and the connection that the exchange has ended. aiohttp never gets a reason: it would raise it
+        where an answer is being written, and the error and that frame would reference each other, and the answer, until
+        a full garbage collection."""
         self.protocol.connection_lost(None)
         self._on_end(self)
 
@@ -112,5 +116,5 @@ class Exchange(asyncio.Transport):
 
 
 def find_exchange(request: web.BaseRequest) -> Exchange | None:
-    """None if it has ended, or if the request did not come through `HttpServer`."""
+    """Returns the request's exchange, or None if it has ended, or if the request did not come through `HttpServer`."""
     return request.transport if isinstance(request.transport, Exchange) else None

@@ -45,7 +45,7 @@ SLOW_S = 1.0
 
 
 class FastPath:
-    """The connections on the fast path of one process, and what they share."""
+    """Holds the connections on the fast path of one process, and what they share."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class FastPath:
         self._emptied = asyncio.Event()
 
     def use(self, dispatcher: Dispatcher) -> None:
-        """For the requests from now on."""
+        """Switches to this dispatcher for the requests from now on."""
         self.dispatcher, self.pipeline = dispatcher, Pipeline(dispatcher, asyncio.get_running_loop())
 
     def add(self, connection: FastConnection) -> None:
@@ -102,7 +102,7 @@ _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 class FastConnection(asyncio.Protocol):
-    """One connection, for as long as its requests are simple."""
+    """Serves one connection, for as long as its requests are simple."""
 
     __slots__ = (
         "_chunks",
@@ -177,7 +177,8 @@ class FastConnection(asyncio.Protocol):
             self._gone()
 
     def eof_received(self) -> bool:
-        """As on aiohttp's path, which gets the end of the input like pipelined bytes."""
+        """Keeps a half-closed connection open while an answer is outstanding. aiohttp's path then gets the end of the
+        input like pipelined bytes."""
         if self._transport is None or not (self._is_busy or self._transport.get_write_buffer_size()):
             return False
         self._is_half_closed, self.since_s = True, self._loop.time()
@@ -231,8 +232,8 @@ class FastConnection(asyncio.Protocol):
         return self._is_busy
 
     def sweep(self, now_s: float) -> None:
-        """Called about every second. Hands a slow request over to aiohttp, which has deadlines; aborts an idle
-        connection."""
+        """Checks the deadlines, about every second. Hands a slow request over to aiohttp, which has deadlines; aborts
+        an idle connection."""
         if self._is_full or self._transport is None:
             return
         limits = self._fast_path.limits
@@ -247,8 +248,8 @@ class FastConnection(asyncio.Protocol):
             self._transport.abort()
 
     def stop(self, *, is_patient: bool = False) -> None:
-        """The server is stopping: closes the connection if idle (`is_patient`: only if it has served a request), else
-        after its response."""
+        """Closes the connection for a stopping server: now if it is idle, else after its response. With `is_patient`,
+        one that has not served a request yet stays open."""
         is_idle = not self._is_busy and not self._size
         if is_idle and (self._has_served or not is_patient) and self._transport is not None:
             close_if_written(self._transport)
@@ -261,6 +262,7 @@ class FastConnection(asyncio.Protocol):
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
+        """Serves a request that has arrived whole, and buffers anything else."""
         if self._is_busy or self._is_full:
             self._buffer_pipelined(data)
             return
@@ -296,7 +298,8 @@ class FastConnection(asyncio.Protocol):
         self._serve(head, raw)
 
     def _read_head(self, parsed: SimpleHead | None) -> SimpleHead | None:
-        """None when the head is incomplete, or not one that the fast path serves."""
+        """Returns the head of the buffered request, or None when the head is incomplete, or not one that the fast path
+        serves."""
         raw = b"".join(self._chunks)
         self._chunks = [raw]
         head = self._head = parsed or self._parser.parse(raw)
@@ -338,7 +341,8 @@ class FastConnection(asyncio.Protocol):
         self.answer(reply, is_written=True)
 
     async def _write_slices(self, reply: Reply, slices: AsyncIterator[bytes]) -> None:
-        """Returns when the transport has the last slice, or the client is gone."""
+        """Writes a large reply as fast as the client reads it. Returns when the transport has the last slice, or the
+        client is gone."""
         if reply.undelivered is not None and not self.is_client_there():
             self.abort()
         head = self._fast_path.writer.serialize(reply, self._loop.time(), reply.length)
@@ -352,6 +356,7 @@ class FastConnection(asyncio.Protocol):
             head = b""
 
     def answer(self, reply: Reply, is_written: bool = False) -> None:
+        """Writes the reply, reports it as undelivered if the client is gone, and goes on to the next request."""
         if len(reply.body) > SLICE_BYTES and not is_written:
             self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
             return
@@ -375,7 +380,7 @@ class FastConnection(asyncio.Protocol):
             self._resume_pipelined()
 
     def _resume_pipelined(self) -> None:
-        """Bytes that arrived while an answer was outstanding were pipelined: aiohttp continues with them."""
+        """Hands the connection over to aiohttp if bytes arrived while an answer was outstanding."""
         is_open = self._transport is not None and not self._transport.is_closing()
         if self._waiting and not self._is_busy and not self._is_full and is_open:
             self._chunks, self._waiting = self._waiting, []

@@ -24,7 +24,8 @@ MALFORMED = "Not a valid HTTP request."
 
 
 class _Parser:
-    """httptools' parser with these callbacks. They must not refer to its owner: the cycle would keep the input."""
+    """Wraps httptools' parser with these callbacks. They must not refer to its owner: the cycle would keep the
+    input."""
 
     def __init__(self, **callbacks: object) -> None:
         self.parser = httptools.HttpRequestParser(SimpleNamespace(**callbacks))
@@ -78,7 +79,7 @@ class HeadReader:
 
 
 class SizedBody:
-    """A body with a Content-Length."""
+    """Finds the end of a body with a Content-Length."""
 
     def __init__(self, length: int) -> None:
         self._left = length
@@ -96,7 +97,8 @@ class SizedBody:
 
 
 class ChunkedBody:
-    """A body in chunks. It has a parser of its own, because httptools skips the body of an offer to upgrade."""
+    """Finds the end of a body in chunks. It has a parser of its own, because httptools skips the body of an offer to
+    upgrade."""
 
     def __init__(self, trailer_bytes_max: int) -> None:
         state = SimpleNamespace(is_complete=False, trailer_bytes=None)
@@ -127,7 +129,7 @@ class ChunkedBody:
 
 
 def frame_body(headers: Headers, trailer_bytes_max: int) -> SizedBody | ChunkedBody:
-    """The body that follows a head in which `find_violation` has found nothing."""
+    """Returns the body that follows a head in which `find_violation` has found nothing."""
     head = index_headers(headers)
     if b"transfer-encoding" in head:
         return ChunkedBody(trailer_bytes_max)

@@ -35,7 +35,7 @@ _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
 
 class SimpleHead(msgspec.Struct, frozen=True, gc=False):
-    """The head of a simple request. `fields`: values by lower-case name."""
+    """Holds the head of a simple request. `fields`: values by lower-case name."""
 
     target: bytes
     fields: dict[bytes, bytes]
@@ -45,7 +45,7 @@ class SimpleHead(msgspec.Struct, frozen=True, gc=False):
 
 
 class HeadParser:
-    """Belongs to one connection."""
+    """Parses the heads of one connection's simple requests, and remembers the order of their field names."""
 
     __slots__ = ("_layout", "_limits")
 
@@ -54,7 +54,7 @@ class HeadParser:
         self._layout = _NO_LAYOUT
 
     def parse(self, raw: bytes) -> SimpleHead | None:
-        """The head that these bytes begin with. None: it is incomplete, or its request is not simple."""
+        """Returns the head that these bytes begin with. None: it is incomplete, or its request is not simple."""
         match = self._layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw)
         if match is None:
             return None
@@ -84,7 +84,7 @@ class HeadParser:
 
 
 class _Layout:
-    """The field names of a simple request, in their order. `match` fails for all heads until it is compiled."""
+    """Holds the field names of a simple request, in their order. `match` fails for all heads until it is compiled."""
 
     __slots__ = ("_uses", "_written", "has_options", "match", "names")
 
@@ -106,7 +106,7 @@ _NO_LAYOUT = _Layout(())
 
 @lru_cache(_LAYOUTS_MAX)
 def _find_layout(written: tuple[bytes, ...]) -> _Layout | None:
-    """None if these are not the names of a simple request."""
+    """Returns the shared layout of these field names, or None if these are not the names of a simple request."""
     layout = _Layout(written)
     distinct = set(layout.names)
     is_simple = len(distinct) == len(written) and distinct >= {b"host", b"content-length"}

@@ -27,7 +27,7 @@ _ENVELOPE_MAX = 65_536
 
 @dataclass(frozen=True, slots=True)
 class HttpLimits:
-    """Times in seconds, sizes in bytes."""
+    """Holds the limits on requests, responses and connections. Times are in seconds, sizes in bytes."""
 
     body_bytes_max: int = _ESCAPED_MAX * MESSAGE_SIZE_MAX + _ENVELOPE_MAX
     headers_max: int = 64
@@ -77,7 +77,7 @@ def find_violation(
     limits: HttpLimits,
     methods: frozenset[bytes] | None = METHODS,
 ) -> HttpError | None:
-    """Why the request is refused; None when it is not. `methods` None = any."""
+    """Returns why the request is refused; None when it is not. `methods` None = any."""
     size = len(target) + sum(len(name) + len(value) + 4 for name, value in headers)
     if len(headers) > limits.headers_max or size > limits.header_bytes_max:
         return RequestHeaderFieldsTooLarge()

@@ -13,8 +13,8 @@ PATHS = frozenset({_HEALTH, _INIT, *_STAGE_OF_PATH})
 
 
 def answer_probe(path: str, *, is_ready: bool) -> web.Response:
-    """`path` is one of PATHS; the status is that of /ready. Some scripts search the text for `"sqs": "running"` and
-    some for `"sqs": "available"`, so it has both."""
+    """Answers a health or init probe in LocalStack's format. `path` is one of PATHS; the status is that of /ready. Some
+    scripts search the text for `"sqs": "running"` and some for `"sqs": "available"`, so it has both."""
     completed = {"BOOT": True, "START": True, "READY": is_ready, "SHUTDOWN": False}
     state: dict[str, object] = {
         "completed": completed if path == _INIT else completed[_STAGE_OF_PATH.get(path, "READY")],

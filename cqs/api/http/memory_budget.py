@@ -20,7 +20,8 @@ the budget is used up."""
 
 
 class MemoryBudget:
-    """Belongs to one event loop. `held`: bytes held now; `shed_count`: requests since the start."""
+    """Bounds the bytes of requests that a process holds, by shedding the oldest incomplete ones. Belongs to one event
+    loop. `held`: bytes held now; `shed_count`: requests since the start."""
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
@@ -29,12 +30,12 @@ class MemoryBudget:
         self.incomplete: dict[Reservation, None] = {}
 
     def reserve(self, on_shed: Callable[[], None]) -> Reservation:
-        """An empty reservation. `on_shed` is called after it was shed and released."""
+        """Returns an empty reservation. `on_shed` is called after it was shed and released."""
         return Reservation(self, on_shed)
 
 
 class Reservation:
-    """One request's share of the budget."""
+    """Holds one request's share of the budget."""
 
     __slots__ = ("_budget", "_on_shed", "_size")
 
@@ -44,8 +45,8 @@ class Reservation:
         self._size = 0
 
     def grow_to(self, size: int) -> bool:
-        """Called when `size` bytes have arrived in all. False: they do not fit, and the reservation has been
-        released."""
+        """Reserves memory for the `size` bytes that have arrived in all, and sheds older requests if need be. Returns
+        False, with the reservation released, if they do not fit."""
         if size <= UNCOUNTED_BYTES:
             return True
         budget = self._budget
@@ -62,11 +63,11 @@ class Reservation:
         return True
 
     def pin(self) -> None:
-        """The request is complete and being served: from now on it is not shed."""
+        """Protects the request from being shed, once it is complete and being served."""
         self._budget.incomplete.pop(self, None)
 
     def release(self) -> None:
-        """Idempotent."""
+        """Returns its bytes to the budget. Idempotent."""
         self._budget.incomplete.pop(self, None)
         self._budget.held -= self._size
         self._size = 0

@@ -38,8 +38,8 @@ _decode = msgspec.msgpack.decode
 
 
 def build_metrics_apps(engine: Engine, origins: Origins, token: str = "") -> dict[str, web.Application]:
-    """Applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these either.
-    With `token`, a request needs it as its bearer token."""
+    """Returns the applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these
+    either. With `token`, a request needs it as its bearer token."""
     pages = _Pages(engine, token)
     mounts: dict[str, web.Application] = {}
     for path, handler in (("/metrics", pages.metrics), ("/jmx", pages.jmx)):
@@ -61,26 +61,27 @@ class _Pages:
     async def metrics(self, request: web.Request) -> web.Response:
         accept = request.headers.get(hdrs.ACCEPT, "")
         is_public = not may_see_details(request, self._token)
-        body, content_type = await self._scraped(accept, is_public)
-        fellows = self._engine.workers
-        if fellows.name:
-            texts = {fellows.name: body, **await fellows.ask(_PUBLIC_METRICS if is_public else _METRICS, accept)}
+        body, content_type = await self._scrape(accept, is_public)
+        workers = self._engine.workers
+        if workers.name:
+            texts = {workers.name: body, **await workers.ask(_PUBLIC_METRICS if is_public else _METRICS, accept)}
             body = await asyncio.to_thread(gathered, dict(sorted(texts.items())))
         return _respond(body, content_type)
 
     async def _own(self, accept: str, is_public: bool) -> bytes:
-        """This worker's page, for another worker."""
-        return (await self._scraped(accept, is_public))[0]
+        """Returns this worker's page, for another worker."""
+        return (await self._scrape(accept, is_public))[0]
 
-    async def _scraped(self, accept: str, is_public: bool) -> tuple[bytes, str]:
+    async def _scrape(self, accept: str, is_public: bool) -> tuple[bytes, str]:
         async with self._lock:
             snapshot = await statistics.snapshot(self._engine, is_public=is_public)
             return await asyncio.to_thread(scraped, self._engine.metrics, snapshot, accept)
 
     async def jmx(self, request: web.Request) -> web.Response:
-        """Beans whose name matches `qry` (`*` for any text); `format=prometheus`: in the format of jmx_exporter."""
-        fellows = self._engine.workers
-        shares = [_decode(text, type=Share) for text in (await fellows.ask(_SHARE)).values()] if fellows.name else []
+        """Returns the beans whose name matches `qry` (`*` for any text); `format=prometheus`: in the format of
+        jmx_exporter."""
+        workers = self._engine.workers
+        shares = [_decode(text, type=Share) for text in (await workers.ask(_SHARE)).values()] if workers.name else []
         async with self._lock:
             depths = await statistics.admitted_depths(self._engine)
             whole = together([await self._share(), *shares])
@@ -88,7 +89,7 @@ class _Pages:
         return _respond(body, content_type)
 
     async def _own_share(self, _: str) -> bytes:
-        """What this worker contributes to the beans, for another worker."""
+        """Returns what this worker contributes to the beans, for another worker."""
         return msgspec.msgpack.encode(await self._share())
 
     async def _share(self) -> Share:
@@ -107,7 +108,7 @@ class _Pages:
         return exposition(collector, request.headers.get(hdrs.ACCEPT, ""))
 
     def _beans(self, depths: Sequence[Depth], whole: Share) -> Iterator[Bean]:
-        """The node's bean, and those of the queues that have metrics of their own."""
+        """Returns the node's bean, and those of the queues that have metrics of their own."""
         metrics = self._engine.metrics
         now_ms = self._engine.clock.now_ms()
         counts = metrics.depths.totals()

@@ -25,14 +25,15 @@ _SERVER_FIELD = f"Server: {SERVER}\r\nContent-Length: ".encode()
 
 
 class ReplyWriter:
-    """Serializes for all connections of a process; the Date header is recomputed once per second."""
+    """Serializes replies as HTTP for all connections of a process. The Date header is recomputed once per second."""
 
     def __init__(self) -> None:
         self._date_s = -1.0
         self._end = b""
 
     def serialize(self, reply: Reply, now_s: float, length: int = 0) -> bytes:
-        """The head and the first slice of the body. `now_s`: any monotonic clock. `length`: if the reply has a rest."""
+        """Returns the head and the first slice of the body. `now_s` may be of any monotonic clock. `length` is that of
+        the whole body, and is needed if the reply has a rest."""
         if now_s - self._date_s >= 1 or self._date_s < 0:
             self._date_s = float(int(now_s))
             self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()
@@ -52,7 +53,8 @@ REPLIES_MAX = 32
 
 
 class Outbox:
-    """Belongs to one event loop. Preserves the order."""
+    """Collects the replies of one iteration of the event loop, and writes them together. Belongs to one event loop.
+    Preserves the order."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

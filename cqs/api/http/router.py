@@ -86,7 +86,7 @@ class Router:
         return runners
 
     def route(self, request: Request, is_http_11: bool) -> web.Server | HttpError:
-        """The server for the request, or why its head is refused."""
+        """Returns the server for the request, or why its head is refused."""
         path = request.target.partition(b"?")[0].decode("utf-8", "surrogateescape")
         mount = self._find_mount(path)
         methods = None if mount or path in _PROBE_PATHS else METHODS
@@ -96,7 +96,7 @@ class Router:
         return problem or cast(web.Server, self._runners[mount].server)
 
     def build_refusal(self, error: HttpError, request: Request) -> bytes:
-        """A whole response, which announces the end of the connection."""
+        """Returns a whole response, which announces the end of the connection."""
         reply = self.site.dispatcher.reject(error, request)
         body = b"" if request.method == b"HEAD" else reply.body
         closing = announce_close(Reply(reply.status, reply.headers, body))
@@ -136,7 +136,7 @@ class Router:
         return localstack_probes.answer_probe(path, is_ready=not site.why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> tuple[Reply, bool]:
-        """The reply, and whether it refuses the body."""
+        """Returns the reply, and whether it refuses the body."""
         if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue" and request.version >= (1, 1):
             exchange.write(_CONTINUE)
         body = Body(request.content, self._limits, self._budget)
@@ -161,7 +161,8 @@ class Router:
         return ""
 
     def _find_mount(self, path: str) -> str:
-        """Its prefix, or "". A mount has the paths below its prefix, or those that match it if it has a `*`."""
+        """Returns the prefix of the mount that serves the path, or "". A mount has the paths below its prefix, or those
+        that match it if it has a `*`."""
         for prefix in filter(None, self._runners):
             if path == prefix or path.startswith(prefix + "/") or ("*" in prefix and fnmatchcase(path, prefix)):
                 return prefix
@@ -169,7 +170,8 @@ class Router:
 
 
 async def _shut_down(runners: Sequence[web.BaseRunner], stop_s_max: float) -> None:
-    """aiohttp's own shutdown reads no more of a body, so it gets only the requests that are left after the wait."""
+    """Waits up to `stop_s_max` for running requests, then stops the applications. aiohttp's own shutdown reads no more
+    of a body, so it gets only the requests that are left after the wait."""
     servers, loop = [runner.server for runner in runners if runner.server is not None], asyncio.get_running_loop()
     until_s = loop.time() + stop_s_max
     while any(server.connections for server in servers) and loop.time() < until_s:  # noqa: ASYNC110
@@ -222,7 +224,7 @@ async def write_reply(
 
 
 def _is_from_browser(request: web.BaseRequest) -> bool:
-    """Whether a browser sent it, rather than an SDK that calls an action by GET."""
+    """Returns whether a browser sent it, rather than an SDK that calls an action by GET."""
     return "text/html" in request.headers.get(hdrs.ACCEPT, "")
 
 
@@ -234,7 +236,7 @@ def _health_response(problem: str, facts: Mapping[str, str], troubles: Sequence[
 
 
 class _EndOfResponse(AbstractAccessLogger):
-    """aiohttp calls its access logger when it has written a response."""
+    """Ends an exchange after its response. aiohttp calls its access logger when it has written a response."""
 
     def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
         if (exchange := find_exchange(request)) is not None:
@@ -242,8 +244,8 @@ class _EndOfResponse(AbstractAccessLogger):
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """Input that aiohttp's parser refuses is not: scanners send plenty of it. The error's traceback is dropped, since
-    it would keep that input in a cycle."""
+    """Filters out log records about input that aiohttp's parser refuses: scanners send plenty of it. The error's
+    traceback is dropped, since it would keep that input in a cycle."""
     error = record.exc_info[1] if record.exc_info else None
     if error is None or type(error).__module__ != "aiohttp.http_exceptions":
         return True
@@ -256,8 +258,8 @@ _log.addFilter(_is_worth_logging)
 
 
 def _build_server_options(limits: HttpLimits) -> dict[str, Any]:
-    """The arguments that a `web.Server` or `web.AppRunner` needs to serve exchanges. aiohttp's limits on fields are
-    beyond ours, and its lingering and decompression are off."""
+    """Returns the arguments that a `web.Server` or `web.AppRunner` needs to serve exchanges. aiohttp's limits on fields
+    are beyond ours, and its lingering and decompression are off."""
     beyond = 2 * limits.header_bytes_max + 4_096
     return {
         "access_log_class": _EndOfResponse,

@@ -55,7 +55,7 @@ class HttpServer:
 
     @property
     def busy_count(self) -> int:
-        """How many requests are being served."""
+        """Returns how many requests are being served."""
         return sum(isinstance(one, Connection | FastConnection) and one.is_busy for one in self.connections)
 
     async def start(
@@ -123,7 +123,8 @@ class HttpServer:
 
     @contextlib.asynccontextmanager
     async def serve_instead(self, site: Site, stop_s_max: float) -> AsyncIterator[None]:
-        """As the router's. Connections stay open, and calls in progress end at the site where they began."""
+        """Uses another site within the block, as `Router.serve_instead` does. Connections stay open, and calls in
+        progress end at the site where they began."""
         assert self._fast_path is not None and self._router is not None
         before = self._site
         async with self._router.serve_instead(site, stop_s_max):
@@ -172,7 +173,7 @@ class HttpServer:
         return self.connection()
 
     def connection(self) -> Connection:
-        """A protocol for one new connection."""
+        """Returns a protocol for one new connection."""
         connection = Connection(self.connections, self._limits, self.budget)
         if self._router is None:
             self._begin_loading()

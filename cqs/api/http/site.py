@@ -22,7 +22,8 @@ async def _build_no_mounts() -> Mounts:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What a server answers with. The texts are sentences, and "" = there is no reason."""
+    """Holds what a server answers with: its dispatcher, its health and its mounted applications. The texts are
+    sentences, and "" = there is no reason."""
 
     dispatcher: Dispatcher
     why_not_ready: Callable[[], str] = str
@@ -49,8 +50,8 @@ class Site:
     """Called when a stopping server takes no more requests, before it waits for the handlers that run."""
 
     def is_last(self, reply: Reply) -> bool:
-        """Whether the connection ends with this reply, because the server can't serve. The client's next attempt then
-        needs a new one, which a balancer of connections or DNS can lead to another server."""
+        """Returns whether the connection ends with this reply, because the server can't serve. The client's next
+        attempt then needs a new one, which a balancer of connections or DNS can lead to another server."""
         if reply.status != 503:
             return self.is_shedding()
         return STANDBY in reply.headers or bool(self.why_not_ready())

@@ -23,7 +23,8 @@ _NOBODY = asyncio.Protocol()
 
 
 class TlsTransport(asyncio.Transport, asyncio.Protocol):
-    """The protocol of a socket's transport, and the transport of a protocol. Input that is not valid TLS aborts it."""
+    """Encrypts and decrypts a connection. It is the protocol of a socket's transport, and the transport of a protocol.
+    Input that is not valid TLS aborts it."""
 
     _socket: asyncio.Transport
 
@@ -40,7 +41,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._has_peer_ended = False
 
     async def shake_hands(self) -> None:
-        """Call it once the socket is connected. Raises OSError. If it fails or is cancelled, the socket is closed."""
+        """Waits for the end of the TLS handshake. Call it once the socket is connected. Raises OSError. If it fails or
+        is cancelled, the socket is closed."""
         try:
             if problem := await self._handshake:
                 raise OSError(problem)
@@ -72,7 +74,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self.eof_received()
 
     def _decrypt(self, data: bytes, parts: list[bytes]) -> bool:
-        """Appends to `parts`. Returns whether close_notify has arrived. Raises SSLError."""
+        """Continues the handshake, or decrypts the data and appends it to `parts`. Returns whether close_notify has
+        arrived. Raises SSLError."""
         self._incoming.write(data)
         try:
             if not self._handshake.done():
@@ -91,7 +94,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         return False
 
     def eof_received(self) -> bool:
-        """The peer has ended its half, by close_notify or without."""
+        """Tells the protocol that the peer has ended its half, by close_notify or without."""
         is_new, self._has_peer_ended = not self._has_peer_ended, True
         if self._closing is not None or self._protocol is _NOBODY:
             self.abort()
@@ -126,7 +129,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._socket.write(b"".join(records))
 
     def close(self) -> None:
-        """Call it when nothing is buffered: that would have only SHUTDOWN_S to be written."""
+        """Sends close_notify, and gives the peer a moment to close too. Call it when nothing is buffered: that would
+        have only SHUTDOWN_S to be written."""
         if not self.is_closing():
             with suppress(ssl.SSLError):
                 self._session.unwrap()

@@ -20,15 +20,16 @@ class Codec(Protocol):
     """Reads requests and writes replies. Stateless."""
 
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
-        """The action and its input. Raises SqsError."""
+        """Returns the action and its input. Raises SqsError."""
 
     def find_action(self, request: Request, head: Head) -> str:
-        """The action that the request names, found without decoding the request; "" = none, or an unknown one."""
+        """Returns the action that the request names, found without decoding the request; "" = none, or an unknown
+        one."""
 
     def write_result(
         self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
     ) -> Reply:
-        """A success; `output` None = the action has no output."""
+        """Builds the reply to a successful call. `output` is None if the action has none."""
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
-        """An error."""
+        """Builds the reply to a failed call."""

@@ -44,8 +44,8 @@ that."""
 
 
 def parse_form(query: bytes, body: bytes) -> Form:
-    """The parameters of the URL and of a form body, combined. Raises MalformedQueryString when one can't be parsed,
-    MalformedInput when a parameter has two different values."""
+    """Returns the parameters of the URL and of a form body, combined. Raises MalformedQueryString when one can't be
+    parsed, MalformedInput when a parameter has two different values."""
     form: Form = {}
     for part in (query, body):
         if not part:
@@ -61,19 +61,20 @@ def parse_form(query: bytes, body: bytes) -> Form:
 
 
 def expand(shape: type[Shape], form: Form) -> Shape:
-    """The input that the form describes; unknown parameters are ignored, as on AWS. Raises MissingParameter,
+    """Returns the input that the form describes; unknown parameters are ignored, as on AWS. Raises MissingParameter,
     InvalidParameterValue (not a valid number), MalformedInput (an inconsistent list)."""
     return _read_struct(shape, _tree_of(form, _member_names(shape)), "")
 
 
 def unknown_version(form: Form) -> str | None:
-    """The requested version if it does not exist, else None."""
+    """Returns the requested version if it does not exist, else None."""
     version = form.get("Version")
     return version if version is not None and version not in VERSIONS else None
 
 
 def _split(text: bytes) -> list[tuple[str, str]]:
-    """As `parse_qsl` with blank values kept. Raises ValueError: too many fields, or not UTF-8."""
+    """Splits a form into decoded names and values, as `parse_qsl` does with blank values kept. Raises ValueError: too
+    many fields, or not UTF-8."""
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError("too many fields")
     fields = (field.partition(b"=") for field in text.replace(b"+", b" ").split(b"&") if field)
@@ -81,8 +82,8 @@ def _split(text: bytes) -> list[tuple[str, str]]:
 
 
 def _unquote(text: bytes) -> str:
-    """`urllib` takes a step of Python for each escape, and a JSON message has thousands. Quoted-printable has the same
-    escapes with "=" for "%", and its decoder is in C."""
+    """Decodes percent escapes. `urllib` takes a step of Python for each escape, and a JSON message has thousands.
+    Quoted-printable has the same escapes with "=" for "%", and its decoder is in C."""
     if b"%" in text:
         text = binascii.a2b_qp(_LONE_PERCENT.sub(b"%25", text).replace(b"=", b"=3D").replace(b"%", b"="))
     return text.decode()
@@ -129,7 +130,7 @@ def _read_struct(shape: type[Shape], node: _Node, at: str) -> Shape:
 
 @lru_cache(maxsize=256)
 def _members(shape: type[Shape]) -> list[tuple[str, str, bool, _Reader]]:
-    """Attribute, query name, whether required, and reader of each member."""
+    """Returns the attribute, query name, whether required, and reader of each member."""
     members = []
     for field in msgspec.structs.fields(shape):
         name = shape.QUERY_NAMES.get(field.encode_name, field.encode_name)
@@ -138,7 +139,7 @@ def _members(shape: type[Shape]) -> list[tuple[str, str, bool, _Reader]]:
 
 
 def _reader_of(kind: Any, name: str, is_flattened: bool = True) -> _Reader:
-    """How to read a member of this type."""
+    """Returns how to read a member of this type."""
     kind = _bare(kind)
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is list:
@@ -155,7 +156,7 @@ def _reader_of(kind: Any, name: str, is_flattened: bool = True) -> _Reader:
 
 
 def _bare(kind: Any) -> Any:
-    """The type without `| None` and without annotations."""
+    """Returns the type without `| None` and without annotations."""
     if get_origin(kind) in (Union, UnionType):
         kind = next(part for part in get_args(kind) if part is not NoneType)
     return kind.__origin__ if hasattr(kind, "__metadata__") else kind
@@ -213,8 +214,8 @@ def _read_map(
 
 
 def _elements(node: _Node, at: str, wrapper: str) -> list[tuple[str, _Node]]:
-    """The elements of a list with their full names, in order: `at.1`, `at.2` …, or `at` itself, without an index. SDKs
-    write an empty list as an empty value. With a wrapper, they are below `at.wrapper`."""
+    """Returns the elements of a list with their full names, in order: `at.1`, `at.2` …, or `at` itself, without an
+    index. SDKs write an empty list as an empty value. With a wrapper, they are below `at.wrapper`."""
     if wrapper and node:
         if isinstance(node, str) or node.keys() != {wrapper}:
             raise MalformedInput(f"The elements of {at} are not named {at}.{wrapper}.N.")

@@ -35,7 +35,8 @@ class _ErrorBody(msgspec.Struct, frozen=True, gc=False):
 
 
 class JsonCodec:
-    """`is_query_mode`: the client set x-amzn-query-mode and understands statuses other than 400."""
+    """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs. `is_query_mode` means that the
+    client set x-amzn-query-mode and understands statuses other than 400."""
 
     def __init__(self, *, is_query_mode: bool, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
         self._is_query_mode = is_query_mode
@@ -89,7 +90,7 @@ def _with_queue_url(body: bytes, path: str) -> bytes:
 
 
 def _decode(operation: Operation, body: bytes) -> Shape:
-    """The input. Raises MissingParameter or SerializationError."""
+    """Decodes the body as the operation's input. Raises MissingParameter or SerializationError."""
     try:
         return operation.decoder.decode(body)
     except msgspec.ValidationError as error:
@@ -109,7 +110,7 @@ def _of_validation(text: str, shape: type[Shape]) -> MissingParameter | Serializ
 
 
 def _parameter(path: str, member: str, shape: type[Shape]) -> str:
-    """The name in the Query protocol: `$.Entries[0]`, Id → SendMessageBatchRequestEntry.1.Id."""
+    """Returns the name in the Query protocol: `$.Entries[0]`, Id → SendMessageBatchRequestEntry.1.Id."""
     parts = path.replace("[...]", "").lstrip(".").split(".") if path else []
     names = []
     for part in parts:

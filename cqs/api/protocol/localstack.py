@@ -32,12 +32,14 @@ _TRUE = ("true", "1")
 
 
 def is_for_peek(request: Request) -> bool:
-    """Also below a prefix, such as a proxy's or a second slash: there the call would be a real receive otherwise."""
+    """Returns whether the request has the path of LocalStack's peek, also below a prefix, such as a proxy's or a second
+    slash: there the call would be a real receive otherwise."""
     return _PATH in request.target.partition(b"?")[0]
 
 
 class QueryPeekCodec:
-    """`is_json`: the client accepts JSON. `is_strict`: every request is refused, as PeekMessages is."""
+    """Reads a URL or a form as LocalStack's peek, and answers in XML or JSON. `is_json` means that the client accepts
+    JSON. `is_strict` means that every request is refused, as PeekMessages is."""
 
     def __init__(self, *, is_json: bool, is_strict: bool) -> None:
         self._is_json = is_json
@@ -77,7 +79,8 @@ class QueryPeekCodec:
 
 
 class JsonPeekCodec(JsonCodec):
-    """`is_strict`: every request is refused, as PeekMessages is."""
+    """Reads a ReceiveMessage in the JSON protocol as LocalStack's peek. `is_strict` means that every request is
+    refused, as PeekMessages is."""
 
     def __init__(self, *, is_query_mode: bool, is_strict: bool) -> None:
         super().__init__(is_query_mode=is_query_mode)
@@ -121,7 +124,8 @@ def _mark_truncated(reply: Reply, output: ListMessagesResult) -> Reply:
 
 
 def _convert_result(output: ListMessagesResult) -> dict[str, object] | None:
-    """As converters of XML to JSON write it: an empty element is null, and only a repeated one is a list."""
+    """Returns the result as converters of XML to JSON write it: an empty element is null, and only a repeated one is a
+    list."""
     members = _repeat("Message", [_convert_message(message) for message in output.messages])
     return (members | {"IsTruncated": "true"} if output.is_truncated else members) or None
 

@@ -45,7 +45,8 @@ _KNOWN_IDS = {*_SERVICE_IDS.values(), *_VERSION_2_IDS.values(), *_TARGET_IDS.val
 
 
 def find_service(request: Request, head: Head) -> str:
-    """The id, or else the signing name, of the service that the request is for; "" = ours, or it does not say."""
+    """Returns the id, or else the signing name, of the service that the request is for; "" = ours, or it does not
+    say."""
     if named := _TARGET_IDS.get(head.get(b"x-amz-target", b"").partition(b".")[0]):
         return named
     scope = _SCOPE.search(head.get(b"authorization", b"")) or _SCOPE.search(request.target)
@@ -58,7 +59,8 @@ def find_service(request: Request, head: Head) -> str:
 
 
 def _is_for_s3(request: Request, head: Head) -> bool:
-    """By its upload form, or by its older signature, with which boto3 still presigns URLs."""
+    """Recognizes a request for S3 by its upload form, or by its older signature, with which boto3 still presigns
+    URLs."""
     if head.get(b"content-type", b"").startswith(b"multipart/form-data"):
         return b'name="key"' in request.body
     names = {pair.partition(b"=")[0] for pair in request.target.partition(b"?")[2].split(b"&")}
@@ -77,7 +79,8 @@ def explain(service: str) -> str:
 
 
 def write_refusal(service: str, request: Request, head: Head, request_id: str) -> Reply:
-    """No SDK retries it. The answer to HEAD has no body, so its status has to tell: 501 Not Implemented."""
+    """Builds the error reply in the protocol of the other service. No SDK retries it. The answer to HEAD has no body,
+    so its status has to tell: 501 Not Implemented."""
     text, content_type = explain(service), head.get(b"content-type", b"")
     headers = [(REQUEST_ID, request_id.encode()), (b"x-amzn-ErrorType", CODE.encode()), (b"X-CQS-Hint", text.encode())]
     error = f"<Error><Type>Sender</Type><Code>{CODE}</Code><Message>{escape(text, quote=False)}</Message></Error>"
@@ -100,6 +103,6 @@ def write_refusal(service: str, request: Request, head: Head, request_id: str) -
 
 
 def _encode_cbor(members: dict[str, str]) -> bytes:
-    """A map of fewer than 24 pairs, whose strings have lengths of two bytes (RFC 8949, 3.1)."""
+    """Returns a map of fewer than 24 pairs, whose strings have lengths of two bytes (RFC 8949, 3.1)."""
     texts = [text.encode() for pair in members.items() for text in pair]
     return bytes([0xA0 + len(members)]) + b"".join(b"\x79" + len(text).to_bytes(2) + text for text in texts)

@@ -27,7 +27,8 @@ _UNKNOWN = TABLE[UnknownOperation]
 
 
 class QueryCodec:
-    """`is_json`: the client's Accept header starts with JSON."""
+    """Reads SQS's forms, and writes replies in XML or JSON. `is_json` means that the client's Accept header starts with
+    JSON."""
 
     def __init__(self, *, is_json: bool) -> None:
         self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE
@@ -77,6 +78,7 @@ def build_headers(request_id: str, content_type: bytes) -> Headers:
 
 
 async def read_parameters(request: Request, head: Head) -> form.Form:
+    """Returns the parameters of the URL and of a form body. A large form is parsed in a thread."""
     is_form = request.method == b"POST" and head.get(b"content-type", _FORM).lower().startswith(_FORM)
     query, body = request.target.partition(b"?")[2], request.body if is_form else b""
     if len(body) < LARGE_FORM:

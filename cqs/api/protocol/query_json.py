@@ -22,7 +22,7 @@ _LOWER = {"Messages": "messages", "QueueUrls": "queueUrls"}
 
 
 def encode(action: str, output: Shape | None, request_id: str) -> bytes:
-    """A success; `output` None = the action has no output."""
+    """Returns the body for a successful call. `output` is None if the action has none."""
     response: dict[str, object] = {"ResponseMetadata": {"RequestId": request_id}}
     if output is not None:
         response[f"{action}Result"] = _members(output)
@@ -44,7 +44,7 @@ def _members(shape: Shape) -> dict[str, object]:
 
 
 def _plain(value: object, element: str) -> object:
-    """`element` is the member's name in the Query protocol."""
+    """Converts a member's value to lists and dictionaries. `element` is the member's name in the Query protocol."""
     if isinstance(value, Shape):
         return _members(value)
     if isinstance(value, list):

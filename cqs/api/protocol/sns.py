@@ -24,7 +24,8 @@ _MAP_VALUE = re.compile(r"(.+)\.entry\.[0-9]+\.Value(?=\.)")
 
 
 def is_for_sns(request: Request) -> bool:
-    """By its version, or without one by its action, as in an UnsubscribeURL. The form is not parsed."""
+    """Recognizes a request for SNS by its version, or without one by its action, as in an UnsubscribeURL. The form is
+    not parsed."""
     version = find_word(request, b"Version=")
     if version:
         return version == VERSION
@@ -33,7 +34,7 @@ def is_for_sns(request: Request) -> bool:
 
 
 def find_word(request: Request, name: bytes) -> str:
-    """The letters, digits and hyphens after `name`, such as `Action=`, in the query or the body; "" = none."""
+    """Returns the letters, digits and hyphens after `name`, such as `Action=`, in the query or the body; "" = none."""
     for part in (request.target.partition(b"?")[2], request.body):
         at = 0 if part.startswith(name) else part.find(b"&" + name) + 1 or -1
         if at >= 0 and (word := _WORD.match(part, at + len(name))):
@@ -46,7 +47,8 @@ async def _translate_and_act(operation: Operation, context: Context, given: Shap
 
 
 def _name_member(parameter: str, parameters: form.Form) -> str:
-    """As SNS's validation does: `Tags.member.2.Key` is `tags.2.member.key`, and a map's value goes by its key."""
+    """Names a parameter as SNS's validation does: `Tags.member.2.Key` is `tags.2.member.key`, and a map's value goes by
+    its key."""
     if value := _MAP_VALUE.match(parameter):
         key = parameters.get(f"{value[0].removesuffix('Value')}Name", "")[:256]
         return f"{_name_member(value[1], {})}.{key}.member{_name_member(parameter[value.end() :], {})}"
@@ -58,6 +60,8 @@ _OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name
 
 
 class SnsCodec:
+    """Reads SNS's forms and writes its XML, with SNS's texts for missing members."""
+
     namespace = xml.SNS_NAMESPACE
 
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:

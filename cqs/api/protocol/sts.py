@@ -16,12 +16,14 @@ _THROTTLING = WireError("", "Throttling", 400)
 
 
 def is_for_sts(request: Request) -> bool:
-    """By its version, or without one by its action. The form is not parsed."""
+    """Recognizes a request for STS by its version, or without one by its action. The form is not parsed."""
     version = find_word(request, b"Version=")
     return version == VERSION if version else find_word(request, b"Action=") == _ACTION
 
 
 class StsCodec(SnsCodec):
+    """Reads GetCallerIdentity, and refuses every other action of STS."""
+
     namespace = f"https://sts.amazonaws.com/doc/{VERSION}/"
 
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:

@@ -31,7 +31,7 @@ _ESCAPES = (("&", "&amp;"), ("<", "&lt;"), (">", "&gt;"), ('"', "&quot;"), ("\r"
 
 
 def encode(action: str, output: Shape | None, request_id: str, namespace: str = NAMESPACE) -> bytes:
-    """A success; `output` None = the action has no output."""
+    """Returns the body for a successful call. `output` is None if the action has none."""
     parts = [_HEAD, f'<{action}Response xmlns="{namespace}">']
     if output is not None:
         members: list[str] = []
@@ -51,13 +51,13 @@ def encode_error(entry: WireError, text: str, request_id: str, namespace: str = 
 
 
 def encode_unknown_operation() -> bytes:
-    """The one error that AWS writes in a different form, even for clients that accept JSON."""
+    """Returns the one error that AWS writes in a different form, even for clients that accept JSON."""
     return b"<UnknownOperationException/>\n"
 
 
 @lru_cache(maxsize=256)
 def _members(shape: type[Shape]) -> list[tuple[str, str, object]]:
-    """Attribute, element name, and the value at which it is omitted, of each member."""
+    """Returns the attribute, element name, and the value at which it is omitted, of each member."""
     return [
         (field.name, shape.QUERY_NAMES.get(field.encode_name, field.encode_name), None if field.required else "")
         for field in msgspec.structs.fields(shape)
@@ -112,7 +112,8 @@ def _text(value: object) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Characters that XML can't represent appear only in error texts and policies; they are replaced."""
+    """Escapes text for XML. Characters that XML can't represent appear only in error texts and policies; they are
+    replaced."""
     if not text.isprintable():
         text = limits.BAD_CHARACTER.sub("\ufffd", text)
     for character, escape in _ESCAPES:

@@ -1,5 +1,5 @@
-"""PeekKeptCopies, RedriveSubscription, PurgeKeptCopies and ListWebhooks. As extensions they are called, and fail, in
-SQS's way. They raise ResourceNotFound, and what `Recovery` raises."""
+"""Serves PeekKeptCopies, RedriveSubscription, PurgeKeptCopies and ListWebhooks. As extensions they are called, and
+fail, in SQS's way. They raise ResourceNotFound, and what `Recovery` raises."""
 
 from __future__ import annotations
 

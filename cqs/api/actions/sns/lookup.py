@@ -1,4 +1,4 @@
-"""From the ARNs and tokens of a request to what its caller may see."""
+"""Leads from the ARNs and tokens of a request to what its caller may see."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ T = TypeVar("T")
 
 
 async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") -> CompiledTopic:
-    """Raises InvalidParameter, AccessDenied, NotFound (only to who may know that), StoreUnavailable."""
+    """Returns the topic of the ARN, after checking that the caller may use the action on it. Raises InvalidParameter,
+    AccessDenied, NotFound (only to who may know that), StoreUnavailable."""
     compiled = await context.engine.topics.find(rules.parse_arn(arn, parameter))
     authorize(context.access.mode, context.caller, context.action, arn, compiled.topic if compiled else None)
     if compiled is None:
@@ -26,8 +27,8 @@ async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") ->
 
 
 def take_page(by_arn: Mapping[str, T], token: str) -> tuple[list[T], str]:
-    """A page in the order of the ARNs, and the next one's token, "" if there is none. A token is the last ARN shown, so
-    changes between two pages make nothing else appear twice or be skipped. Raises InvalidParameter."""
+    """Returns a page in the order of the ARNs, and the next one's token, "" if there is none. A token is the last ARN
+    shown, so changes between two pages make nothing else appear twice or be skipped. Raises InvalidParameter."""
     try:
         after = urlsafe_b64decode(token).decode()
     except ValueError as error:

@@ -1,5 +1,5 @@
-"""Publish and PublishBatch. They raise what `lookup.find_topic` and `cqs.service.topics.publish.publish` raise: a batch
-succeeds or fails as a whole."""
+"""Serves Publish and PublishBatch. They raise what `lookup.find_topic` and `cqs.service.topics.publish.publish` raise:
+a batch succeeds or fails as a whole."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from cqs.topic import Notification, Published
 
 
 async def publish(context: Context, request: shapes.PublishInput) -> shapes.PublishResponse:
+    """Sends a copy of one message to each matching subscriber of the topic."""
     if request.phone_number:
         raise InvalidParameter("PhoneNumber Reason: This server sends no SMS")
     if request.topic_arn and request.target_arn:
@@ -33,6 +34,7 @@ async def publish(context: Context, request: shapes.PublishInput) -> shapes.Publ
 
 
 async def publish_batch(context: Context, request: shapes.PublishBatchInput) -> shapes.PublishBatchResponse:
+    """Publishes up to ten messages to one topic."""
     compiled, entries = await find_topic(context, request.topic_arn), request.publish_batch_request_entries
     if not entries:
         raise EmptyBatchRequest("PublishBatchRequestEntry")

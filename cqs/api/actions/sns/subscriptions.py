@@ -33,18 +33,18 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
             portability.check_subscription(new, subscriptions.find_same(context.engine.key_ring, topic, new))
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
-    is_told = request.return_subscription_arn or not subscription.is_pending
+    returns_arn = request.return_subscription_arn or not subscription.is_pending
     return shapes.SubscribeResponse(
-        subscription_arn=topic.build_arn(subscription) if is_told else "pending confirmation"
+        subscription_arn=topic.build_arn(subscription) if returns_arn else "pending confirmation"
     )
 
 
 async def confirm_subscription(
     context: Context, request: shapes.ConfirmSubscriptionInput
 ) -> shapes.ConfirmSubscriptionResponse:
-    """The token is all the permission that it takes, so the caller may be anonymous. Only in open mode is it told that
-    a topic does not exist. AuthenticateOnUnsubscribe needs a signature: without one, a POST is refused, and a visit
-    confirms without it."""
+    """Confirms a pending webhook by its token. The token is all the permission that it takes, so the caller may be
+    anonymous. Only in open mode is it told that a topic does not exist. AuthenticateOnUnsubscribe needs a signature:
+    without one, a POST is refused, and a visit confirms without it."""
     is_asked = request.authenticate_on_unsubscribe == "true"
     if is_asked and not context.caller.account and context.request.method != b"GET":
         raise MissingAuthenticationToken().hinted("AuthenticateOnUnsubscribe needs a signature.")
@@ -57,7 +57,8 @@ async def confirm_subscription(
 
 
 async def unsubscribe(context: Context, request: shapes.UnsubscribeInput) -> None:
-    """Only in open mode does a visit to an UnsubscribeURL get here."""
+    """Ends a subscription, and succeeds if it is gone already. Only in open mode does a visit to an UnsubscribeURL get
+    here."""
     with suppress(NotFound):
         topic, subscription = await _find(context, request.subscription_arn, may_be_cancelled=not _is_visit(context))
         if not (_is_visit(context) and subscription.is_webhook) or subscription.is_pending:
@@ -86,7 +87,8 @@ async def list_subscriptions_by_topic(
 async def get_subscription_attributes(
     context: Context, request: shapes.GetSubscriptionAttributesInput
 ) -> shapes.GetSubscriptionAttributesResponse:
-    """A webhook's password is only for those who could have set it."""
+    """Returns the attributes of a subscription, with their defaults. A webhook's password is only for those who could
+    have set it."""
     (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
     is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
     caller = attach_subscriber(caller, subscription.protocol, subscription.endpoint)
@@ -122,15 +124,16 @@ async def set_subscription_attributes(context: Context, request: shapes.SetSubsc
 
 
 def _is_visit(context: Context) -> bool:
-    """Whether it is an unsigned GET, as of a URL from a message."""
+    """Returns whether it is an unsigned GET, as of a URL from a message."""
     return not context.caller.account or (
         context.request.method == b"GET" and not read_key(context.request, context.head)
     )
 
 
 async def _find(context: Context, arn: str, *, may_be_cancelled: bool = False) -> tuple[Topic, Subscription]:
-    """Raises as `find_topic`. Any account is told that a subscription is gone, so that its owner can repeat an
-    Unsubscribe from another account's topic; the answer is the same whether or not the topic exists."""
+    """Returns the topic and the subscription of the ARN, after checking the caller's access. Raises as `find_topic`.
+    Any account is told that a subscription is gone, so that its owner can repeat an Unsubscribe from another account's
+    topic; the answer is the same whether or not the topic exists."""
     topic_arn, subscription_id = rules.parse_subscription_arn(arn)
     authorize_role(context.access.mode, context.caller, context.action, arn)
     topic = await topics.find(context.engine, rules.parse_arn(topic_arn))
@@ -143,7 +146,8 @@ async def _find(context: Context, arn: str, *, may_be_cancelled: bool = False) -
 
 
 async def _authorize_queues(context: Context, subscription: Subscription) -> None:
-    """A restricted user may lead messages only to where it may send them."""
+    """Checks that the caller may use the queues that the subscription names. A restricted user may lead messages only
+    to where it may send them."""
     for arn in subscription.queue_arns:
         authorize_endpoint(context.access.mode, context.caller, context.action, arn)
         await context.authorize_named("SendMessage", arn)
