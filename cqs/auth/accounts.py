@@ -44,18 +44,19 @@ from cqs.util.token_bucket import TokenBuckets
 
 
 def is_administrating(user: User) -> bool:
-    """Whether the user can log in and manage others."""
+    """Returns whether the user can log in and manage others."""
     return user.role is Role.ADMINISTRATOR and user.is_enabled and bool(user.password_hash)
 
 
 def is_console_locked(identities: Identities) -> bool:
-    """Whether the console asks for a login, which it does once anybody can log in."""
+    """Returns whether the console asks for a login, which it does once anybody can log in."""
     return any(user.password_hash and user.is_enabled for user in identities.users)
 
 
 def check_not_last(identities: Identities, user: User, home: str) -> None:
-    """Call before a user loses its administrator rights. Raises IdentityError if then nobody could log in to manage
-    users without access to the server's files, or nobody could manage the server's own account, `home`."""
+    """Checks that another administrator is left. Call before a user loses its administrator rights. Raises
+    IdentityError if then nobody could log in to manage users without access to the server's files, or nobody could
+    manage the server's own account, `home`."""
     if not is_administrating(user):
         return
     others = [one for one in identities.users if is_administrating(one) and one.name != user.name]
@@ -80,12 +81,12 @@ ENDED_SESSIONS_MAX = 64
 
 
 def without_sessions(user: User, **changes: object) -> User:
-    """The user with these changes, logged out everywhere."""
+    """Returns the user with these changes, logged out everywhere."""
     return msgspec.structs.replace(user, sessions=user.sessions + 1, ended=(), **changes)
 
 
 def without_session(user: User, sid: str, until_ms: int, now_ms: int) -> User:
-    """The user logged out of one session, whose cookie is valid until `until_ms`. Idempotent."""
+    """Returns the user logged out of one session, whose cookie is valid until `until_ms`. Idempotent."""
     if any(one.sid == sid for one in user.ended):
         return user
     kept = (*(one for one in user.ended if one.until_ms > now_ms), EndedSession(sid, until_ms))
@@ -93,7 +94,7 @@ def without_session(user: User, sid: str, until_ms: int, now_ms: int) -> User:
 
 
 def describe_user(before: User | None, after: User) -> Change:
-    """What a write changes, for the change log; nothing if it only ends sessions."""
+    """Returns what a write changes, for the change log; nothing if it only ends sessions."""
     old = {"account": before.account, "role": before.role} if before else {}
     parts = [*([] if before else ["created"]), *compare(old, {"account": after.account, "role": after.role})]
     if after.password_hash != (before.password_hash if before else ""):
@@ -106,7 +107,7 @@ def describe_user(before: User | None, after: User) -> Change:
 
 
 def describe_key(key: AccessKey, detail: str) -> Change:
-    """For the change log."""
+    """Describes a change of the key for the change log."""
     return Change(key.user, f"key {key.key_id}: {detail}")
 
 
@@ -120,7 +121,7 @@ _TRIES_MAX = 10
 
 
 class NewKey(msgspec.Struct, frozen=True):
-    """An access key with its secret in plain text, which is shown once."""
+    """Holds an access key with its secret in plain text, which is shown once."""
 
     key_id: str
     secret: str
@@ -130,7 +131,8 @@ class NewKey(msgspec.Struct, frozen=True):
 
 
 class Accounts:
-    """All changes raise IdentityError (its text says why), StoreUnavailable or OutcomeUnknown."""
+    """Creates, changes and deletes accounts, users and access keys. All changes raise IdentityError (its text says
+    why), StoreUnavailable or OutcomeUnknown."""
 
     def __init__(
         self,
@@ -171,34 +173,34 @@ class Accounts:
         return confined
 
     async def identities(self) -> Identities:
-        """All accounts, users and keys, read from the store now."""
+        """Returns all accounts, users and keys, read from the store now."""
         return await self._store.identities()
 
     def get_cached_identities(self) -> Identities:
-        """All accounts, users and keys as of the last refresh."""
+        """Returns all accounts, users and keys as of the last refresh."""
         return self._credentials.identities
 
     def get_key_owner(self, key_id: str) -> str:
-        """The name of its user as of the last refresh, also if it is disabled; "" if there is no such key."""
+        """Returns the name of its user as of the last refresh, also if it is disabled; "" if there is no such key."""
         return self._credentials.owners.get(key_id, "")
 
     async def read_key_usage(self) -> dict[str, int]:
-        """As `KeyUsage.read`."""
+        """Returns the time at which each access key last signed a call, as `KeyUsage.read` does."""
         return await self._credentials.usage.read()
 
     async def check_policy(self, policy: str, account: str) -> list[str]:
-        """The warnings about the policy of a user in this account."""
+        """Returns the warnings about the policy of a user in this account."""
         known = None if self._only else {self.home, *(one.account_id for one in (await self.identities()).accounts)}
         return check_user_policy(policy, account, known)
 
     def build_account(self, account_id: str, name: str = "") -> Account:
-        """A checked account, not stored yet."""
+        """Returns a checked account, not stored yet."""
         if not ACCOUNT_ID.fullmatch(account_id):
             raise IdentityError(f"{account_id!r} is not an account id: it must be twelve digits.")
         return Account(account_id=account_id, name=name, created_ms=self.clock.now_ms())
 
     def build_user(self, name: str, account_id: str, role: Role, password_hash: str, policy: str = "") -> User:
-        """A checked user, not stored yet."""
+        """Returns a checked user, not stored yet."""
         if not USER_NAME.fullmatch(name):
             raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
         check_restricted(policy, role, password_hash)
@@ -213,7 +215,7 @@ class Accounts:
         )
 
     def build_key(self, name: str, key_id: str, secret: str) -> AccessKey:
-        """A checked key of this user, not stored yet."""
+        """Returns a checked key of this user, not stored yet."""
         if not KEY_ID.fullmatch(key_id):
             raise IdentityError(f"{key_id!r} is not a valid key id: use 1 to 128 letters, digits and underscores.")
         if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
@@ -224,14 +226,15 @@ class Accounts:
         return AccessKey(key_id=key_id, user=name, sealed=sealed, created_ms=self.clock.now_ms())
 
     def read_secret(self, key_id: str, sealed: bytes) -> str | None:
-        """None if no master key decrypts it."""
+        """Returns the secret of an access key, or None if no master key decrypts it."""
         try:
             return self.cipher.decrypt(sealed, key_id).decode()
         except DecryptionFailed:
             return None
 
     async def save_all(self, version: int, records: Sequence[Record], changes: Sequence[Change] = ()) -> bool:
-        """As the store's. The caller has checked the records, and `changes` describe them."""
+        """Writes the records if the identities still have this version, and returns whether it did. The caller has
+        checked the records, and `changes` describe them."""
         await self._require_for(*(one.policy for one in records if isinstance(one, User) and one.policy))
         is_saved = await note_write(self._store.save_all(version, records), *changes)
         await self._credentials.refresh()
@@ -276,7 +279,8 @@ class Accounts:
         return user
 
     async def set_password(self, name: str, password: str) -> None:
-        """An empty `password` removes it: the user can't log in any more."""
+        """Sets the user's console password, and ends its sessions. An empty `password` removes it: the user can't log
+        in any more."""
         kept = await self.passwords.hash(password) if password else ""
         await self._change_user(name, lambda user: without_sessions(user, password_hash=kept))
 
@@ -284,12 +288,14 @@ class Accounts:
         await self._change_user(name, lambda user: without_sessions(user, role=role))
 
     async def set_policy(self, name: str, policy: str) -> None:
-        """An empty `policy` removes it: then only its role restricts the user."""
+        """Sets the policy that restricts the user. An empty `policy` removes it: then only its role restricts the
+        user."""
         kept = compose([policy], {}) if policy else ""
         await self._change_user(name, lambda user: msgspec.structs.replace(user, policy=kept))
 
     async def set_user_enabled(self, name: str, is_enabled: bool) -> None:
-        """A disabled user can't log in, and none of its keys is accepted."""
+        """Enables or disables the user, and ends its sessions. A disabled user can't log in, and none of its keys is
+        accepted."""
         if is_enabled:
             await self._check_decryptable(lambda key: key.user == name and key.is_enabled)
         await self._change_user(name, lambda user: without_sessions(user, is_enabled=is_enabled))
@@ -315,8 +321,8 @@ class Accounts:
         await self._credentials.refresh()
 
     async def user_with_password(self, name: str, password: str) -> User | None:
-        """The user, if it is enabled and the password is right, else None. An unknown name takes as long as a wrong
-        password."""
+        """Returns the user, if it is enabled and the password is right, else None. An unknown name takes as long as a
+        wrong password."""
         identities = await self._store.identities()
         known = [user for user in identities.users if user.name == name and user.is_enabled]
         user = known[0] if known else None
@@ -402,7 +408,8 @@ class Accounts:
         return msgspec.structs.replace(key, sealed=self.cipher.encrypt(secret, key.key_id))
 
     async def _check_decryptable(self, is_enabling: Callable[[AccessKey], bool]) -> None:
-        """A usable key that can't be decrypted stops a start, which is not for another account to bring about."""
+        """Keeps other accounts than the server's own from enabling a key that can't be decrypted. A usable key that
+        can't be decrypted stops a start, which is not for another account to bring about."""
         for key in filter(is_enabling, (await self._store.identities()).keys if self._only else ()):
             if self.read_secret(key.key_id, key.sealed) is None:
                 raise IdentityError(f"The secret of access key {key.key_id!r} can't be decrypted: delete the key.")
@@ -430,8 +437,9 @@ class Accounts:
         raise IdentityError(f"{name!r} is being changed by others: try again.")
 
     async def _check_again(self, before: User) -> None:
-        """Two concurrent changes that each remove an administrator may each have seen the other's administrator. If
-        nobody is left now, undoes this change and raises IdentityError."""
+        """Checks after a change that an administrator is still left. Two concurrent changes that each remove an
+        administrator may each have seen the other's administrator. If nobody is left now, undoes this change and raises
+        IdentityError."""
         try:
             check_not_last(await self._store.identities(), before, self.home)
         except IdentityError:
@@ -466,5 +474,5 @@ def _find_key(identities: Identities, key_id: str, account: str) -> AccessKey:
 
 
 def _letters(count: int) -> str:
-    """Random capital letters and digits 2 to 7: five bits each."""
+    """Returns random capital letters and digits 2 to 7: five bits each."""
     return b32encode(secrets.token_bytes(count)).decode()[:count]

@@ -23,7 +23,8 @@ from cqs.queue import Queue
 
 
 def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
-    """Returns if the caller is allowed. Raises AccessDenied or QueueDoesNotExist."""
+    """Checks that the caller's role, its own policy and the queue's policy allow the action. Raises AccessDenied or
+    QueueDoesNotExist."""
     permission = ACTIONS[action].permission
     text = queue.settings.policy
     policy = read_stored(text) if text else None
@@ -50,7 +51,8 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
 
 
 def authorize_own_queue(caller: Caller, action: str, queue: Queue) -> None:
-    """As `authorize_queue`, in signed mode, where a queue's policy neither allows nor denies."""
+    """Checks the action as `authorize_queue` does, but for signed mode, where a queue's policy neither allows nor
+    denies."""
     if caller.account != queue.account:
         raise QueueDoesNotExist(is_hidden=True)
     authorize_account(caller, action)
@@ -58,7 +60,8 @@ def authorize_own_queue(caller: Caller, action: str, queue: Queue) -> None:
 
 
 def _evaluate(policy: Policy | None, caller: Caller, permission: str, resource: str) -> tuple[str, Verdict]:
-    """The policy's verdict on the action, and the permission that it is about: of several, the one that is refused."""
+    """Returns the policy's verdict on the action, and the permission that it is about: of several, the one that is
+    refused."""
     if policy is None:
         return permission, Verdict.SILENT
     verdicts = {one: policy.verdict(caller, one, resource) for one in ACTIONS[permission].permissions}
@@ -70,7 +73,7 @@ def _evaluate(policy: Policy | None, caller: Caller, permission: str, resource: 
 
 
 def authorize_server(caller: Caller, action: str, home: str) -> None:
-    """For actions on the server itself, which belongs to the account `home`. Raises AccessDenied."""
+    """Checks that the caller may act on the server itself, which belongs to the account `home`. Raises AccessDenied."""
     if caller.account != home:
         why = f"because only users of the server's own account ({home}) may do this"
         raise _denied(caller, action, f"arn:aws:sqs:*:{home}:*", why)
@@ -79,7 +82,8 @@ def authorize_server(caller: Caller, action: str, home: str) -> None:
 
 
 def authorize_account(caller: Caller, action: str) -> None:
-    """For actions that need no existing queue: CreateQueue, ListQueues. Raises AccessDenied."""
+    """Checks that the caller's role includes the action, which needs no existing queue to decide. Raises
+    AccessDenied."""
     if not is_in_role(caller.role, action):
         permission, resource = ACTIONS[action].permission, f"arn:aws:sqs:*:{caller.account}:*"
         raise _denied(caller, permission, resource, f"because the role {caller.role.value} does not allow it")

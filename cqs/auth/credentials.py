@@ -36,14 +36,14 @@ _log = structlog.get_logger("cqs.credentials")
 
 
 def usable_keys(identities: Identities) -> dict[str, tuple[AccessKey, User]]:
-    """The keys that are enabled and belong to an enabled user, by id."""
+    """Returns the keys that are enabled and belong to an enabled user, by id."""
     users = {user.name: user for user in identities.users if user.is_enabled}
     return {key.key_id: (key, users[key.user]) for key in identities.keys if key.is_enabled and key.user in users}
 
 
 def find_undecryptable(identities: Identities, cipher: Cipher) -> list[str]:
-    """Ids of usable keys whose secret no configured master key decrypts. Reported at startup rather than at the first
-    call."""
+    """Returns the ids of usable keys whose secret no configured master key decrypts. Reported at startup rather than at
+    the first call."""
     return [key_id for key_id, (key, _) in usable_keys(identities).items() if not _is_decryptable(key, cipher)]
 
 
@@ -56,14 +56,14 @@ def _is_decryptable(key: AccessKey, cipher: Cipher) -> bool:
 
 
 class KeysOutdated(ServiceUnavailable):
-    """The access keys were last read too long ago to trust them."""
+    """Raised when the access keys were last read too long ago to trust them."""
 
     def __init__(self) -> None:
         super().__init__("Access keys can't be checked now: the store does not answer. Try again.")
 
 
 class Credentials:
-    """All access keys, as of the last refresh. Belongs to one event loop."""
+    """Keeps all access keys in memory, and refreshes them from the store every second. Belongs to one event loop."""
 
     def __init__(self, store: IdentityStore, cipher: Cipher, clock: Clock, *, stale_ms_max: int = STALE_MS_MAX) -> None:
         self._store = store
@@ -87,8 +87,8 @@ class Credentials:
         """About keys that can't be decrypted, as a sentence."""
 
     def find(self, key_id: str) -> Credential | None:
-        """The key, or None if it is unknown, disabled or belongs to a disabled user. Raises KeysOutdated if the last
-        refresh is too old, ServiceUnavailable if the key's secret can't be decrypted."""
+        """Returns the key, or None if it is unknown, disabled or belongs to a disabled user. Raises KeysOutdated if the
+        last refresh is too old, ServiceUnavailable if the key's secret can't be decrypted."""
         if self._is_outdated():
             raise KeysOutdated
         found = self._decrypted.get(key_id)
@@ -113,8 +113,9 @@ class Credentials:
             self._apply(stored)
 
     async def catch_up(self) -> None:
-        """For a call that found the keys outdated: returns when they have been read again, but within CATCH_UP_S_MAX,
-        and at once if the store was asked for longer than REFRESH_MS or has failed. Raises nothing."""
+        """Waits until the keys have been read again, for a call that found them outdated. It waits at most
+        CATCH_UP_S_MAX, and not at all if the store has failed or has been silent for longer than REFRESH_MS. Raises
+        nothing."""
         is_hanging = self._lock.locked() and self._clock.now_ms() - self._poll_started_ms > REFRESH_MS
         if not (self._has_failed or is_hanging):
             with contextlib.suppress(CqsError, TimeoutError):
@@ -144,7 +145,7 @@ class Credentials:
                 await self._poll()
 
     async def _poll(self) -> None:
-        """Call it with the lock held."""
+        """Reads the identities if their version has changed. Call it with the lock held."""
         started_ms = self._poll_started_ms = self._clock.now_ms()
         try:
             if await self._store.identities_version() != self.identities.version:

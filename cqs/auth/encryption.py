@@ -37,7 +37,7 @@ _HEAD_BYTES = 1 + _ID_BYTES + _NONCE_BYTES
 
 
 class DecryptionFailed(CqsError):
-    """An encrypted record is damaged, belongs to another owner, or its master key is not configured."""
+    """Raised when an encrypted record is damaged, belongs to another owner, or its master key is not configured."""
 
 
 class Cipher:
@@ -51,21 +51,22 @@ class Cipher:
         self._keys = tuple(master_keys)
 
     def encrypt(self, plain: bytes, owner: str) -> bytes:
-        """The plaintext, encrypted and bound to `owner`; different every time."""
+        """Returns the plaintext, encrypted and bound to `owner`; different every time."""
         return self._encrypt(plain, owner, os.urandom(_NONCE_BYTES))
 
     def generate_key(self, size: int, owner: str) -> bytes:
-        """A random key of so many bytes, encrypted and bound to `owner`."""
+        """Returns a random key of so many bytes, encrypted and bound to `owner`."""
         key = os.urandom(size)
         return self._encrypt(key, owner, _derive_nonce(key))
 
     def has_generated(self, record: bytes, owner: str) -> bool:
-        """Whether the record is as `generate_key` returned it, with the same first master key."""
+        """Returns whether the record is as `generate_key` returned it, with the same first master key."""
         key = self.try_decrypt(record, owner)
         return key is not None and self.is_current(record) and _read_nonce(record) == _derive_nonce(key)
 
     def encrypt_again(self, record: bytes, owner: str) -> bytes:
-        """With the same master key as before; unchanged if it can't be decrypted."""
+        """Encrypts a record with a new nonce and the same master key. One that can't be decrypted is returned
+        unchanged."""
         if (plain := self.try_decrypt(record, owner)) is None:
             return record
         return Cipher([key for key in self._keys if _key_id(key) == record[1 : 1 + _ID_BYTES]]).encrypt(plain, owner)
@@ -75,7 +76,7 @@ class Cipher:
         return head + self._ciphers[self._current].encrypt(nonce, plain, _associated_data(head, owner))
 
     def decrypt(self, record: bytes, owner: str) -> bytes:
-        """The plaintext. Raises DecryptionFailed."""
+        """Returns the plaintext. Raises DecryptionFailed."""
         head, aes = record[:_HEAD_BYTES], self._ciphers.get(record[1 : 1 + _ID_BYTES])
         if record[:1] != _FORMAT or aes is None:
             raise DecryptionFailed(
@@ -93,31 +94,32 @@ class Cipher:
             return None
 
     def has_key_of(self, record: bytes) -> bool:
-        """Whether it names one of these master keys."""
+        """Returns whether it names one of these master keys."""
         return record[1 : 1 + _ID_BYTES] in self._ciphers
 
     def is_damaged(self, record: bytes, owner: str) -> bool:
-        """Whether one of these master keys encrypted it and it has changed since, even in the master key's id."""
+        """Returns whether one of these master keys encrypted it and it has changed since, even in the master key's
+        id."""
         if self.has_key_of(record):
             return self.try_decrypt(record, owner) is None
         return any(self.try_decrypt(_FORMAT + key_id + record[1 + _ID_BYTES :], owner) for key_id in self._ciphers)
 
     def derive(self, purpose: bytes) -> list[bytes]:
-        """A key for this purpose from each master key, in their order."""
+        """Returns a key for this purpose from each master key, in their order."""
         return [hashlib.blake2b(b"key for " + purpose, key=key, digest_size=KEY_BYTES).digest() for key in self._keys]
 
     def is_current(self, record: bytes) -> bool:
-        """Whether it was encrypted with the first master key."""
+        """Returns whether it was encrypted with the first master key."""
         return record[1 : 1 + _ID_BYTES] == self._current
 
 
 def list_unique_parts(record: bytes) -> tuple[bytes, bytes]:
-    """Its nonce and its tag. Two records that share one are copies of one encryption."""
+    """Returns the record's nonce and tag. Two records that share one are copies of one encryption."""
     return _read_nonce(record), record[-_TAG_BYTES:]
 
 
 def parse_master_keys(text: str) -> list[bytes]:
-    """As `parse_master_key`, for one or several with commas between them."""
+    """Parses one or several master keys with commas between them. Raises as `parse_master_key` does."""
     return [parse_master_key(one) for one in text.split(",")]
 
 
@@ -133,7 +135,8 @@ def parse_master_key(text: str) -> bytes:
 
 
 def read_or_make_master_keys(path: Path) -> list[bytes]:
-    """As `read_master_keys`. A file that does not exist is created, readable by its owner only."""
+    """Returns the master keys in the file, as `read_master_keys` does. A file that does not exist is created, readable
+    by its owner only."""
     try:
         if not path.exists():
             make_private_file(path, b64encode(os.urandom(KEY_BYTES)) + b"\n")
@@ -143,7 +146,7 @@ def read_or_make_master_keys(path: Path) -> list[bytes]:
 
 
 def read_master_keys(path: Path, *, must_be_private: bool = True) -> list[bytes]:
-    """Raises ConfigError if the file holds no keys, or others may read it."""
+    """Returns the master keys in the file. Raises ConfigError if the file holds no keys, or others may read it."""
     try:
         status = path.stat()
         text = read_text(path)

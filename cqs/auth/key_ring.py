@@ -51,19 +51,21 @@ _BUSY = "Users or keys are being changed by others. Try again."
 
 
 class UnknownDataKey(StoreUnavailable):
-    """This server lacks the key that a message names. If that key is stored, the message may well be sound."""
+    """Raised when this server lacks the key that a message names. If that key is stored, the message may well be
+    sound."""
 
 
 class Wrapped(NamedTuple):
-    """A stored key, as the arguments of `Cipher.decrypt`."""
+    """Holds a stored key, as the arguments of `Cipher.decrypt`."""
 
     record: bytes
     owner: str
 
 
 class KeyRing:
-    """The keys that this process has read. Without `master` it has none. Belongs to one event loop. Coroutines raise
-    StoreUnavailable; those that write, OutcomeUnknown too."""
+    """Encrypts and decrypts messages and the server's secrets with the keys that this process has read. Without
+    `master` it has none. Belongs to one event loop. Coroutines raise StoreUnavailable; those that write, OutcomeUnknown
+    too."""
 
     def __init__(
         self,
@@ -93,11 +95,11 @@ class KeyRing:
 
     @property
     def has_sealing_keys(self) -> bool:
-        """Also if the master key decrypts none of them."""
+        """Returns whether sealing keys are stored, also if the master key decrypts none of them."""
         return bool(self.stored.sealing_keys.wrapped)
 
     async def refresh(self) -> None:
-        """One small read, unless the identities have changed."""
+        """Reads the keys again if the identities have changed. Otherwise it costs one small read."""
         if await self._store.identities_version() != self.stored.version:
             await self.load()
 
@@ -120,16 +122,17 @@ class KeyRing:
             self._digest_key = self._digest_key or blake2b(b"digests", key=secret).digest()
 
     async def begin_encrypting(self, now_ms: int) -> None:
-        """Chooses a data key if one is fit. Adds only a store's first, which `digest` needs."""
+        """Chooses a data key if a stored one may encrypt. Adds only a store's first, which `digest` needs."""
         self._began_ms = now_ms
         await self.load()
-        if key := self._find_fit(list_data_keys(self.stored)):
+        if key := self._find_encryption_key(list_data_keys(self.stored)):
             self._choose(key)
         elif not self.has_data_keys:
             await self.choose_data_key()
 
     async def choose_data_key(self) -> None:
-        """Adds one if none is fit. Concurrent callers share one attempt, and go on in the order in which they came."""
+        """Chooses the data key for new messages, and adds one if none may encrypt. Concurrent callers share one
+        attempt, and go on in the order in which they came."""
         adding = self._adding
         if adding is None or adding.done():
             adding = self._adding = asyncio.create_task(self._find_or_add(list_data_keys, self._generate_data_key))
@@ -137,13 +140,14 @@ class KeyRing:
         self._choose(adding.result())
 
     def encrypt(self, plain: bytes, place: bytes, head: bytes = b"") -> bytes:
-        """A message, once a data key is chosen. The result decrypts only with the same `place`. To repeat a write with
-        the same bytes, pass what `head` was then."""
+        """Encrypts a message, once a data key is chosen. The result decrypts only with the same `place`. To repeat a
+        write with the same bytes, pass what `head` was then."""
         head = head or self.head
         return head + self._data_keys[head].encrypt(plain, [place])
 
     def decrypt(self, record: bytes, place: bytes) -> bytes:
-        """Raises UnknownDataKey; DecryptionFailed if it was changed, or belongs to another place."""
+        """Decrypts a message. Raises UnknownDataKey; DecryptionFailed if it was changed, or belongs to another
+        place."""
         if (cipher := self._data_keys.get(record[:_HEAD_BYTES])) is None:
             raise UnknownDataKey(
                 "A message is encrypted with a key that this server can't read. Give it the master_key of the others."
@@ -154,12 +158,12 @@ class KeyRing:
             raise DecryptionFailed("An encrypted message was changed, or belongs to another place.") from None
 
     def digest(self, text: str) -> str:
-        """A digest that takes the store's oldest data key to compute. Only if `has_data_keys`."""
+        """Returns a digest that takes the store's oldest data key to compute. Only if `has_data_keys`."""
         return blake2b(text.encode(), key=self._digest_key, digest_size=32).hexdigest()
 
     async def seal(self, secret: str, owner: str) -> bytes:
-        """Bound to `owner`. Empty without a master key, and while a server is alive that could not read it. Only the
-        first secret raises the store's version."""
+        """Encrypts one of the server's secrets, bound to `owner`. The result is empty without a master key, and while a
+        server is alive that could not read it. Only the first secret raises the store's version."""
         if self.master is None:
             return b""
         await self.refresh()
@@ -172,14 +176,14 @@ class KeyRing:
         return Cipher([self.master.decrypt(*key)]).encrypt(secret.encode(), owner)
 
     async def unseal(self, record: bytes, owner: str) -> str | None:
-        """None if the master key does not decrypt it."""
+        """Returns the secret that `seal` encrypted, or None if the master key does not decrypt it."""
         if (secret := self.open(record, owner)) is not None:
             return secret
         await self.refresh()
         return self.open(record, owner)
 
     def open(self, record: bytes, owner: str) -> str | None:
-        """As `unseal`, with the keys that have been read."""
+        """Decrypts a secret as `unseal` does, but only with the keys that have been read."""
         with suppress(DecryptionFailed):
             return Cipher(list(self._sealing_keys)).decrypt(record, owner).decode() if self._sealing_keys else None
         return None
@@ -223,8 +227,8 @@ class KeyRing:
     def _choose(self, key: Wrapped) -> None:
         self._chosen, self.head, self.can_encrypt = key, _build_head(key), key in list_data_keys(self.stored)
 
-    def _find_fit(self, keys: list[Wrapped]) -> Wrapped | None:
-        """The newest that may encrypt. One that is stored twice has been wrapped again."""
+    def _find_encryption_key(self, keys: list[Wrapped]) -> Wrapped | None:
+        """Returns the newest key that may encrypt, or None. One that is stored twice has been wrapped again."""
         secrets = _unwrap(keys, self.master)
         copies = Counter(secrets.values())
         single = (key for key in reversed(secrets) if copies[secrets[key]] == 1)
@@ -233,10 +237,11 @@ class KeyRing:
     async def _find_or_add(
         self, list_keys: Callable[[Identities], list[Wrapped]], generate: Callable[[Cipher], Record]
     ) -> Wrapped:
-        """A key is used only after it has been read back from the store."""
+        """Returns a key that may encrypt, and stores a new one if there is none. A key is used only after it has been
+        read back from the store."""
         assert self.master is not None
         for _ in range(_TRIES_MAX):
-            if key := self._find_fit(list_keys(self.stored)):
+            if key := self._find_encryption_key(list_keys(self.stored)):
                 return key
             await self._store.save_all(self.stored.version, [generate(self.master)])
             await self.load()
@@ -250,19 +255,20 @@ class KeyRing:
         )
 
     def _generate_sealing_key(self, master: Cipher) -> SealingKeys:
-        """It comes first, since 0.5.0 seals with the first that it can decrypt."""
+        """Returns the sealing keys with a new one. It comes first, since 0.5.0 seals with the first that it can
+        decrypt."""
         return SealingKeys((master.generate_key(KEY_BYTES, _SEALING_KEY), *self.stored.sealing_keys.wrapped))
 
 
 def retire_keys(master: Cipher, stored: Identities) -> list[Record]:
-    """The records with which these keys only decrypt. For a restore: another master key may have wrapped them since
-    the backup was made."""
+    """Returns the records with which these keys only decrypt. For a restore: another master key may have wrapped them
+    since the backup was made."""
     new = {key.record: master.encrypt_again(*key) for key in list_data_keys(stored) + list_sealing_keys(stored)}
     return _replace_keys(stored, new)
 
 
 def _replace_keys(stored: Identities, new: dict[bytes, bytes]) -> list[Record]:
-    """The records to save. `new`: by a stored key's bytes, those that replace them."""
+    """Returns the records to save. `new`: by a stored key's bytes, those that replace them."""
     records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys if one.sealed in new]
     if new.keys() & set(wrapped := stored.sealing_keys.wrapped):
         records.append(RewrappedKeys(tuple(new.get(one, one) for one in wrapped)))
@@ -270,7 +276,7 @@ def _replace_keys(stored: Identities, new: dict[bytes, bytes]) -> list[Record]:
 
 
 def list_data_keys(stored: Identities) -> list[Wrapped]:
-    """The oldest first."""
+    """Returns the wrapped data keys, the oldest first."""
     keys = sorted(stored.data_keys, key=lambda key: (key.created_ms, key.key_id))
     return [Wrapped(key.sealed, _DATA_KEY + key.key_id) for key in keys]
 
@@ -280,7 +286,7 @@ def list_sealing_keys(stored: Identities) -> list[Wrapped]:
 
 
 def list_all_keys(stored: Identities) -> list[Wrapped]:
-    """Those of the ring, and the secrets of access keys."""
+    """Returns all that master keys encrypt: the keys of the ring, and the secrets of access keys."""
     return [
         *list_data_keys(stored),
         *list_sealing_keys(stored),
@@ -289,18 +295,18 @@ def list_all_keys(stored: Identities) -> list[Wrapped]:
 
 
 def list_locked(keys: list[Wrapped], master: Cipher) -> list[Wrapped]:
-    """Those that the master key does not decrypt."""
+    """Returns the keys that the master key does not decrypt."""
     return [key for key in keys if master.try_decrypt(*key) is None]
 
 
 def is_locked(stored: Identities, master: Cipher) -> bool:
-    """Whether there are sealing keys, and this master key decrypts none."""
+    """Returns whether there are sealing keys, and this master key decrypts none."""
     keys = list_sealing_keys(stored)
     return bool(keys) and not _unwrap(keys, master)
 
 
 def read_key_id(record: bytes) -> str:
-    """The id of the data key that a ciphertext names; "" if it has no known format."""
+    """Returns the id of the data key that a ciphertext names; "" if it has no known format."""
     return record[1:_HEAD_BYTES].hex() if record[:1] == _FORMAT else ""
 
 

@@ -23,7 +23,8 @@ _log = structlog.get_logger("cqs.credentials")
 
 
 class KeyUsage:
-    """Belongs to one event loop."""
+    """Collects when each access key was last used, and saves those times in the background. Belongs to one event
+    loop."""
 
     def __init__(self, store: IdentityStore, read_key_ids: Callable[[], Awaitable[Collection[str]]]) -> None:
         self._store = store
@@ -32,7 +33,8 @@ class KeyUsage:
         """By key id. Whoever has verified a signature writes to it."""
 
     async def read(self) -> dict[str, int]:
-        """By key id. A time before a key's creation is of a deleted key with the same id. Raises StoreUnavailable."""
+        """Returns the times of last use, by key id. A time before a key's creation is of a deleted key with the same
+        id. Raises StoreUnavailable."""
         unsaved = dict(self.unsaved_ms)
         stored = await self._store.read_key_usage()
         return stored | {key_id: max(at_ms, stored.get(key_id, 0)) for key_id, at_ms in unsaved.items()}
@@ -44,7 +46,8 @@ class KeyUsage:
             await self.save(SAVE_S)
 
     async def save(self, timeout_s: float = STOP_S_MAX) -> None:
-        """Also forgets deleted keys. A failure is logged, and the times stay for the next call."""
+        """Writes the unsaved times to the store. Also forgets deleted keys. A failure is logged, and the times stay for
+        the next call."""
         try:
             if self.unsaved_ms:
                 await with_timeout(timeout_s, self._save(dict(self.unsaved_ms)))

@@ -27,7 +27,8 @@ class Passwords:
         self._dummy_hash = ""
 
     async def hash(self, password: str) -> str:
-        """The hash to store. Raises IdentityError if the password is too short, too long, or not valid Unicode."""
+        """Returns the hash to store. Raises IdentityError if the password is too short, too long, or not valid
+        Unicode."""
         if not is_unicode(password):
             raise IdentityError("A password must be valid UTF-8.")
         if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX:
@@ -36,8 +37,8 @@ class Passwords:
             return await asyncio.to_thread(self._hasher.hash, password)
 
     async def is_right(self, stored: str, password: str) -> bool:
-        """Whether `stored` is a hash of this password. With `stored` "" (no such user) it does the same work and
-        returns False."""
+        """Returns whether `stored` is a hash of this password. With `stored` "" (no such user) it does the same work
+        and returns False."""
         if len(password) > PASSWORD_LENGTH_MAX or not is_unicode(password):
             return False
         async with self._semaphore:
@@ -47,7 +48,7 @@ class Passwords:
         return is_right and bool(stored)
 
     def is_outdated(self, stored: str) -> bool:
-        """Whether it was made with cost parameters other than today's."""
+        """Returns whether it was made with cost parameters other than today's."""
         return self._hasher.check_needs_rehash(stored)
 
     def _verify(self, stored: str, password: str) -> bool:
@@ -58,7 +59,7 @@ class Passwords:
 
 
 def is_unicode(text: str) -> bool:
-    """Whether it can be encoded; not if it was read from bytes that are not UTF-8."""
+    """Returns whether it can be encoded; not if it was read from bytes that are not UTF-8."""
     try:
         text.encode()
     except UnicodeEncodeError:

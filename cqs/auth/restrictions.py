@@ -23,15 +23,15 @@ from cqs.identity import Caller
 
 
 def authorize_identity(caller: Caller, action: str, arn: str, resource_policy: str = "") -> None:
-    """Returns if the caller's policy admits the action on this queue or topic. `resource_policy`: only if it is in
+    """Checks that the caller's policy admits the action on this queue or topic. `resource_policy`: only if it is in
     force. Raises AccessDenied."""
     if caller.policy:
         explain(caller, action, arn, resource_policy)
 
 
 def explain(caller: Caller, action: str, arn: str, resource_policy: str = "") -> list[tuple[str, int]]:
-    """As `authorize_identity`, for a restricted caller. Returns each permission that it takes, with the number of the
-    statement that allows it; 0 = the resource's policy does."""
+    """Checks a restricted caller as `authorize_identity` does. Returns each permission that it takes, with the number
+    of the statement that allows it; 0 = the resource's policy does."""
     _, _, service, _, account, *_ = arn.split(":")
     policy, needed = identity.read_stored(caller.policy), list_needed(action, service)
     if not needed or not all(one.startswith(service) for one in needed):
@@ -60,7 +60,7 @@ def is_allowed(caller: Caller, action: str, arn: str) -> bool:
 
 
 def authorize_policy(caller: Caller, arn: str, old: str, new: str) -> None:
-    """Returns if the caller may replace the policy of this queue or topic. Raises AccessDenied."""
+    """Checks that the caller may replace the policy of this queue or topic. Raises AccessDenied."""
     if not caller.policy:
         return
     before, after = _list_statements(old), _list_statements(new)
@@ -71,13 +71,13 @@ def authorize_policy(caller: Caller, arn: str, old: str, new: str) -> None:
 
 
 def authorize_adding(caller: Caller, arn: str, actions: Iterable[str]) -> None:
-    """For AddPermission, with its names of actions. Raises AccessDenied."""
+    """Checks that the caller may grant these actions by AddPermission. Raises AccessDenied."""
     if caller.policy:
         _authorize_granting(caller, arn, [Glob(f"*:{name[:100].lower()}") for name in set(actions)], is_negated=False)
 
 
 def authorize_removing(caller: Caller, arn: str, policy: str, label: str) -> None:
-    """For RemovePermission. Raises AccessDenied."""
+    """Checks that a RemovePermission removes no Deny that names the caller. Raises AccessDenied."""
     if caller.policy:
         _authorize_removing(caller, arn, (one for one in _list_statements(policy) if one.sid == label))
 
@@ -89,7 +89,8 @@ def refuse(caller: Caller, permission: str, arn: str, why: str) -> AccessDenied:
 
 
 def _authorize_granting(caller: Caller, arn: str, patterns: Iterable[Glob], *, is_negated: bool) -> None:
-    """It may allow only what its own policy allows it always, or a right that has a condition could lose that."""
+    """Checks that the caller may grant the matching actions. It may allow only what its own policy allows it always, or
+    a right that has a condition could lose that."""
     service, own = arn.split(":")[2], identity.read_stored(caller.policy)
     for name, row in AWS_ACTIONS[service].items():
         is_granted = any(one.matches(f"{service}:{name.lower()}") for one in patterns) is not is_negated
@@ -112,10 +113,11 @@ def _list_statements(text: str) -> tuple[Statement, ...]:
 
 
 def _grants_directly(statement: Statement, caller: Caller) -> bool:
-    """To name an account is to leave the decision to the policies of its users."""
+    """Returns whether an Allow names the caller itself, or everybody. To name an account is to leave the decision to
+    the policies of its users."""
     return statement.is_allow and any(not one.account and one.covers(caller) for one in statement.principals)
 
 
 def _spell(permission: str) -> str:
-    """As AWS does in its refusals."""
+    """Spells a permission as AWS does in its refusals."""
     return permission.lower() if permission.startswith("sqs:") else permission.replace("sns:", "SNS:")

@@ -35,13 +35,14 @@ _LOGIN = re.compile(r"^(https?://)[^/?#]*@")
 
 
 def attach_subscriber(caller: Caller, protocol: str, endpoint: str) -> Caller:
-    """The caller with the keys sns:Protocol and sns:Endpoint. A URL loses its login, which could disguise its host."""
+    """Returns the caller with the keys sns:Protocol and sns:Endpoint. A URL loses its login, which could disguise its
+    host."""
     endpoint = _LOGIN.sub(r"\1", endpoint)
     return replace(caller, circumstances=replace(caller.circumstances, protocol=protocol, endpoint=endpoint))
 
 
 def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | None = None) -> None:
-    """Returns if the caller may use the action on the topic with this ARN, which need not exist. Raises
+    """Checks that the caller may use the action on the topic with this ARN, which need not exist. Raises
     AccessDenied."""
     if mode is Mode.OPEN:
         return
@@ -60,23 +61,23 @@ def authorize(mode: Mode, caller: Caller, action: str, arn: str, topic: Topic | 
 
 
 def authorize_role(mode: Mode, caller: Caller, action: str, arn: str = "*") -> None:
-    """Returns if the caller's role includes the action. Raises AccessDenied."""
+    """Checks that the caller's role includes the action. Raises AccessDenied."""
     permission = ACTIONS[action].permission
     if mode is not Mode.OPEN and not is_in_role(caller.role, permission):
         raise _deny(caller, permission, arn, f"because the role {caller.role.value} does not allow it")
 
 
 def authorize_endpoint(mode: Mode, caller: Caller, action: str, queue_arn: str) -> None:
-    """Returns if the caller may name this queue in a subscription. Raises AccessDenied."""
+    """Checks that the caller may name this queue in a subscription. Raises AccessDenied."""
     name = name_of_arn(queue_arn)
     if mode is not Mode.OPEN and (name is None or name.account != caller.account):
         raise _deny(caller, action, queue_arn, "because only its own account can subscribe a queue")
 
 
 def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subscription: Subscription) -> None:
-    """Returns if the caller may use the action on what a subscriber has refused. That takes the subscriber's
-    account, and that it could subscribe today: else it would read here what a changed mode withholds from its queue.
-    Raises AccessDenied."""
+    """Checks that the caller may use the action on what a subscriber has refused. That takes the subscriber's account,
+    and that it could subscribe today: else it would read here what a changed mode withholds from its queue. Raises
+    AccessDenied."""
     authorize_role(mode, caller, action, topic.arn)
     if subscription.is_queue:
         authorize_endpoint(mode, caller, action, subscription.endpoint)
@@ -88,17 +89,19 @@ def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subs
 
 
 def find_problem(mode: Mode, topic: Topic, queue: Queue | None, now_ms: int) -> str:
-    """Why the queue takes no copy of the topic: MISSING or REFUSING; "" if it does."""
+    """Returns why the queue takes no copy of the topic: MISSING or REFUSING; "" if it does."""
     if queue is None:
         return MISSING
     return "" if may_deliver(mode, topic, queue, now_ms) else REFUSING
 
 
 def may_call(mode: Mode, topic: Topic, webhook: Subscription) -> bool:
+    """Returns whether the topic may post to this webhook."""
     return mode is not Mode.SIGNED or webhook.owner == topic.account
 
 
 def may_deliver(mode: Mode, topic: Topic, queue: Queue, now_ms: int) -> bool:
+    """Returns whether the topic may send to this queue."""
     if mode is not Mode.ENFORCED:
         return mode is Mode.OPEN or queue.account == topic.account
     circumstances = Circumstances(now_ms=now_ms // 1_000 * 1_000, is_secure=True, source_arn=topic.arn)

@@ -27,14 +27,14 @@ from cqs.util.toml import parse_toml
 
 
 class DeclaredKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An access key whose id and secret are given."""
+    """Declares an access key whose id and secret are given."""
 
     id: str
     secret: str
 
 
 class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """A user and its keys."""
+    """Declares a user and its keys."""
 
     name: str
     account: str = ""
@@ -51,7 +51,7 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
     work: tuple[str, ...] | None = None
 
     def compose_policy(self) -> str:
-        """ "Empty if it has none of the members for one. Raises IdentityError."""
+        """Returns the policy that its documents and short forms make, or "" if it has neither. Raises IdentityError."""
         names = {form: given for form in SHORT_FORMS if (given := getattr(self, form)) is not None}
         policy = compose([self.policy] if isinstance(self.policy, str) else self.policy or (), names)
         if not policy and (names or self.policy is not None):
@@ -60,13 +60,14 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
 
 
 class Declared(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The whole file."""
+    """Holds the parsed content of a users file."""
 
     user: tuple[DeclaredUser, ...] = ()
 
 
 def read_file(path: Path) -> Declared:
-    """Raises ConfigError if the file can't be read, others may read it, or its content is wrong."""
+    """Reads and parses a users file. Raises ConfigError if the file can't be read, others may read it, or its content
+    is wrong."""
     try:
         if not is_private(path.stat()):
             raise ConfigError(
@@ -79,8 +80,8 @@ def read_file(path: Path) -> Declared:
 
 
 def read_change_time(path: Path) -> int:
-    """When the file, or the link to it, last changed on this machine, in ms; 0 if it can't be found. Unlike the time of
-    modification, that is new for a backup that was moved back."""
+    """Returns the time when the file, or the link to it, last changed on this machine, in ms; 0 if it can't be found.
+    Unlike the time of modification, that is new for a backup that was moved back."""
     try:
         return max(path.stat().st_ctime_ns, path.lstat().st_ctime_ns) // 1_000_000
     except OSError:
@@ -102,7 +103,7 @@ def read(text: bytes, origin: str) -> Declared:
 
 
 def _advise(mistake: str) -> str:
-    """What would be right, for a mistake as msgspec words it."""
+    """Returns what would be right, for a mistake as msgspec words it."""
     if mistake.endswith(".role`"):
         return f"; expected one of {', '.join(Role)}"
     if mistake.startswith("Expected `str`"):

@@ -68,8 +68,9 @@ R = TypeVar("R", User, AccessKey)
 
 @dataclass(frozen=True, slots=True)
 class UsersFile:
-    """A file to apply. `origin` names it in errors; `changed_ms` is when it last changed on this machine. `is_shared`:
-    other nodes apply theirs to the same store. `is_disabling`: what has left it is disabled."""
+    """Describes a file to apply. `origin` names it in errors; `changed_ms` is when it last changed on this machine.
+    `is_shared` means that other nodes apply theirs to the same store. `is_disabling` means that what has left it is
+    disabled."""
 
     declared: Declared
     origin: str
@@ -79,7 +80,7 @@ class UsersFile:
 
 
 class Difference(NamedTuple):
-    """Where file and store disagree, and what to do about it. `is_refusal`: an entry can't be applied."""
+    """Describes where file and store disagree, and what to do about it. `is_refusal`: an entry can't be applied."""
 
     text: str
     to_do: str
@@ -87,11 +88,12 @@ class Difference(NamedTuple):
 
 
 class Contended(StoreUnavailable):
-    """Others kept changing users or keys."""
+    """Raised when a file was not applied, because others kept changing users or keys."""
 
 
 async def apply(accounts: Accounts, file: UsersFile) -> list[Difference]:
-    """All or nothing; may be repeated. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
+    """Merges the file into the store, and returns what still differs. It writes all or nothing, and may be repeated.
+    Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
     hashes: dict[tuple[str, str], str] = {}
     for _ in range(_TRIES_MAX):
         stored = await accounts.identities()
@@ -130,7 +132,7 @@ class _Merge:
         self._other_passwords: list[tuple[DeclaredUser, User]] = []
 
     async def run(self) -> None:
-        """Raises ConfigError."""
+        """Merges every entry, then handles those that have left the file. Raises ConfigError."""
         users, place = self._file.declared.user, self._file.origin
         try:
             for one in users:
@@ -156,7 +158,7 @@ class _Merge:
                 self._differ(f"the password of user {one.name} is not as the file says", _MAKE_EQUAL)
 
     def list_records(self) -> list[Record]:
-        """Those to write."""
+        """Returns the records that have changed, and must be written."""
         stored = self._stored
         before = {*stored.users, *stored.keys}
         users = [user for user in self._users.values() if user not in before]
@@ -200,7 +202,7 @@ class _Merge:
         self._compare_user(one, now)
 
     async def _hash(self, one: DeclaredUser, *known: UserDeclaration | User | None) -> str:
-        """A known hash of the file's password if there is one, so that equal passwords compare equal."""
+        """Returns a known hash of the file's password if there is one, so that equal passwords compare equal."""
         if not one.password:
             return one.password_hash and check_hash(one.password_hash)
         for text in dict.fromkeys(each.password_hash for each in known if each and each.password_hash):
@@ -248,7 +250,7 @@ class _Merge:
         if key is not None and secret is None:
             return  # This node lacks the master key, which is reported at its start, and must not replace it.
         last_secret = self._accounts.read_secret(one.id, last.sealed) if last else None
-        is_known = bool(key and last and last_secret and _is_about(last, key) and self._is_files(last, key))
+        is_known = bool(key and last and last_secret and _is_about(last, key) and self._is_declared_key(last, key))
         if owner in self._users and not self._is_in(entry, owner) and not (is_known and key and key.user == owner):
             return  # Reported with the user. A key that the file gave it earlier can still be rotated.
         if last is None or (last.presence, last.user, last_secret) != (Presence.LISTED, owner, one.secret):
@@ -300,7 +302,8 @@ class _Merge:
             self._differ(f"the secret of {what} is not the file's", "write the one in use, or a new one, into the file")
 
     def _check_keys(self, one: DeclaredUser) -> None:
-        """Those that the file does not declare never count against it."""
+        """Disables the undeclared keys of a user that the file took out of another account, and checks the limit on
+        keys. Keys that the file does not declare never count against that."""
         if one.name in self._reset:
             for key in [key for key in self._keys.values() if key.user == one.name and key.is_enabled]:
                 if DeclaredKey(key.key_id, self._accounts.read_secret(key.key_id, key.sealed) or "") not in one.keys:
@@ -310,16 +313,18 @@ class _Merge:
             raise IdentityError(f"it has more than {KEYS_PER_USER_MAX} access keys: take one out.")
 
     def _is_in(self, entry: DeclaredUser | UserDeclaration, name: str) -> bool:
-        """Whether there is such a user in the entry's account."""
+        """Returns whether there is such a user in the entry's account."""
         return is_user_of(entry.account or self._accounts.home, self._users.get(name))
 
-    def _is_files(self, last: KeyDeclaration, key: AccessKey) -> bool:
-        """False for a key that another account has made under this id."""
+    def _is_declared_key(self, last: KeyDeclaration, key: AccessKey) -> bool:
+        """Returns whether the stored key is the one that the file declared. It is False for a key that another account
+        has made under this id."""
         secrets = {self._accounts.read_secret(key.key_id, one.sealed) for one in (last, key)}
         return self._is_in(self._declared_users[last.user], key.user) or (len(secrets) == 1 and None not in secrets)
 
     def _remove_user(self, name: str) -> None:
-        """In another account than the entry's, only a user that logs in with the file's password is the file's."""
+        """Handles a user that has left the file. In another account than the entry's, only a user that logs in with the
+        file's password is the file's."""
         last, user = self._declared_users[name], self._users.get(name)
         if not (self._is_in(last, name) or (user and user.password_hash and user.password_hash == last.password_hash)):
             user = None
@@ -329,13 +334,14 @@ class _Merge:
 
     def _remove_key(self, key_id: str) -> None:
         last, key = self._declared_keys[key_id], self._keys.get(key_id)
-        key = key if key and self._is_files(last, key) else None
+        key = key if key and self._is_declared_key(last, key) else None
         self._declared_keys[key_id], key = self._remove(f"access key {key_id}", last, key)
         if key is not None:
             self._put_key(key, "disabled")
 
     def _remove(self, what: str, last: D, record: R | None) -> tuple[D, R | None]:
-        """For an entry that is not in the file: what to remember, and its disabled record if that is to be written."""
+        """Handles an entry that has left the file. Returns what to remember, and its disabled record if that is to be
+        written."""
         if last.presence is Presence.LISTED:
             if self._is_outdated(what, last):
                 return last, None
@@ -352,7 +358,7 @@ class _Merge:
         return last, None
 
     def _is_outdated(self, what: str, last: Declaration | None) -> bool:
-        """Whether a newer file has changed the entry; reports that."""
+        """Returns whether a newer file has changed the entry; reports that."""
         latest_ms = self._accounts.clock.now_ms() + CLOCK_SKEW_MS_MAX
         if last is None or not self._file.changed_ms < last.file_ms <= latest_ms:
             return False
@@ -386,5 +392,6 @@ class _Merge:
 
 
 def _is_about(last: Declaration, record: User | AccessKey) -> bool:
-    """False for a record that was given the name after the entry had left the file."""
+    """Returns whether the declaration is about this record. It is False for a record that was given the name after the
+    entry had left the file."""
     return last.presence is Presence.LISTED or last.created_ms == record.created_ms

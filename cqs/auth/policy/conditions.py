@@ -26,8 +26,8 @@ from cqs.identity import Caller
 
 @dataclass(frozen=True, slots=True)
 class Glob:
-    """A pattern in a policy: `*` matches any text, `?` one character, and brackets are literal. `fnmatch` translates it
-    into a regular expression that can't backtrack exponentially, whatever the pattern."""
+    """Matches a pattern in a policy: `*` matches any text, `?` one character, and brackets are literal. `fnmatch`
+    translates it into a regular expression that can't backtrack exponentially, whatever the pattern."""
 
     text: str
     _regex: re.Pattern[str] = field(init=False, compare=False, repr=False)
@@ -40,7 +40,7 @@ class Glob:
 
 
 class Kind(Enum):
-    """The type that an operator compares."""
+    """Names the type that an operator compares."""
 
     STRING = "String"
     NUMERIC = "Numeric"
@@ -53,7 +53,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A condition key: its name, the types it may be compared as, and its value for a caller."""
+    """Describes a condition key: its name, the types it may be compared as, and its value for a caller."""
 
     name: str
     kinds: frozenset[Kind]
@@ -121,7 +121,7 @@ Value = str | bool | int | Decimal | Glob | IPv4Address | IPv6Address | IPv4Netw
 
 @dataclass(frozen=True, slots=True)
 class Operator:
-    """How a condition compares: parses both sides, then tests them."""
+    """Describes how a condition compares: parses both sides, then tests them."""
 
     name: str
     kind: Kind
@@ -133,8 +133,8 @@ class Operator:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One operator on one key, ready to evaluate. `operator` None means Null, whose values say whether the key must be
-    absent."""
+    """Tests one key of a request with one operator. `operator` None means Null, whose values say whether the key must
+    be absent."""
 
     key: Key
     operator: Operator | None
@@ -144,6 +144,7 @@ class Condition:
     """Results for values in requests: clients send the same values again, as do requests within one second."""
 
     def holds(self, caller: Caller) -> bool:
+        """Returns whether the caller's request meets the condition."""
         text = self.key.value_of(caller)
         found = self._known.get(text)
         if found is None:
@@ -168,8 +169,8 @@ class Condition:
 
 
 def condition(operator_text: str, key_text: str, values: list[str]) -> Condition | None:
-    """None if it can't be evaluated: it has no value, its key is not evaluated, or its key or a value does not fit the
-    operator. Raises ValueError for an operator that IAM does not have."""
+    """Parses a condition, or returns None if it can't be evaluated: it has no value, its key is not evaluated, or its
+    key or a value does not fit the operator. Raises ValueError for an operator that IAM does not have."""
     quantifier, name, is_if_exists = _split_operator(operator_text)
     operator = OPERATORS.get(name)
     if operator is None and name != "Null":
@@ -224,7 +225,7 @@ _EPOCH = re.compile(r"[0-9]{1,11}")
 
 
 def _read_date(text: str) -> int:
-    """Seconds since the epoch, from such a number or an ISO 8601 date; without a zone it is UTC."""
+    """Returns seconds since the epoch, from such a number or an ISO 8601 date; without a zone it is UTC."""
     if _EPOCH.fullmatch(text):
         return int(text)
     if not _DATE.fullmatch(text):
@@ -243,8 +244,8 @@ def _read_address(text: str) -> IPv4Address | IPv6Address:
 
 
 def _read_arn_pattern(text: str) -> tuple[Glob, ...]:
-    """Each of an ARN's six parts is a separate pattern: a star does not match across a colon, except in the last
-    part."""
+    """Parses a pattern for ARNs. Each of an ARN's six parts is a separate pattern: a star does not match across a
+    colon, except in the last part."""
     parts = ["*"] * 6 if text == "*" else text.split(":", 5)
     if len(parts) != 6 or not Glob(parts[0]).matches("arn"):
         raise ValueError(text)

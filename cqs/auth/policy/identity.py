@@ -52,8 +52,8 @@ UNREADABLE = Policy((Statement(False, (parser.EVERYBODY,), (Glob("*"),), (Glob("
 
 
 def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str:
-    """One policy, as it is stored, of these documents and of the names or patterns for each of the SHORT_FORMS; "" if
-    there is neither. Raises IdentityError."""
+    """Builds one policy, as it is stored, of these documents and of the names or patterns for each of the SHORT_FORMS;
+    "" if there is neither. Raises IdentityError."""
     try:
         statements = [one for text in documents for one in parser.decode(text)[1]] + _expand(names)
         if not statements:
@@ -69,7 +69,7 @@ def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str
 
 
 def list_features(text: str) -> list[Feature]:
-    """What a server must know to read this policy."""
+    """Returns what a server must know to read this policy."""
     is_newer = any(
         one.is_own_account is not None
         or any(each.key.name.lower() in SUBSCRIBE_KEYS | _CALLED_VIA for each in one.conditions)
@@ -80,7 +80,7 @@ def list_features(text: str) -> list[Feature]:
 
 @lru_cache(maxsize=4_096)
 def read_stored(text: str) -> Policy:
-    """Cached. One that can't be parsed denies everything."""
+    """Returns a user's stored policy, parsed and cached. One that can't be parsed denies everything."""
     try:
         return _parse(text)
     except ValueError:
@@ -88,7 +88,8 @@ def read_stored(text: str) -> Policy:
 
 
 def _expand(names: Mapping[str, Sequence[str]]) -> list[parser.Json]:
-    """Libraries look for a queue or topic in the list of all, so listing is allowed too."""
+    """Returns the statements that the short forms stand for. Libraries look for a queue or topic in the list of all, so
+    listing is allowed too."""
     for form, given in names.items():
         for name in given:
             if not _NAME.fullmatch(name):
@@ -115,7 +116,7 @@ def _list_actions(service: str, short_form: str) -> list[str]:
 
 
 def _write(given: Sequence[parser.Json | None]) -> str:
-    """The text to store. None holds the place of a statement that is left out. Raises ValueError."""
+    """Returns the text to store. None holds the place of a statement that is left out. Raises ValueError."""
     statements = [one for one in given if one is not None] or [_ALLOWING_NOTHING]
     text = json.dumps({"Version": parser.VERSIONS[0], "Statement": statements}, separators=(",", ":"))
     if len(text) > SIZE_MAX:
@@ -139,7 +140,8 @@ def _convert_each(convert: Callable[[parser.Json], T], statements: Sequence[pars
 
 
 def _split_account_condition(raw: parser.Json) -> tuple[parser.Json, bool | None]:
-    """The statement without its comparison of the caller's account with the resource's, and `is_own_account`."""
+    """Returns the statement without its comparison of the caller's account with the resource's, and
+    `is_own_account`."""
     others: dict[str, dict[str, list[str]]] = {}
     is_own = None
     for operator, key, values in parser.list_conditions(raw):

@@ -32,7 +32,8 @@ _NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
 
 
 def check_user_policy(text: str, own_account: str, accounts: Collection[str] | None) -> list[str]:
-    """`accounts`: all of the server; None if the reader may not learn which exist."""
+    """Returns the warnings about a user's policy. `accounts` has all of the server's, or is None if the reader may not
+    learn which exist."""
     if not text:
         return []
     policy = identity.read_stored(text)
@@ -47,7 +48,8 @@ def check_user_policy(text: str, own_account: str, accounts: Collection[str] | N
 
 
 def check_resource_policy(text: str, arn: str, principals: Collection[str] | None = None) -> list[str]:
-    """Of the queue or topic with this ARN. `principals`: the ids of all accounts and ARNs of all users, if known."""
+    """Returns the warnings about the policy of the queue or topic with this ARN. `principals`: the ids of all accounts
+    and ARNs of all users, if known."""
     if not text:
         return []
     policy = parser.read_stored(text)
@@ -80,7 +82,7 @@ def _check_user_deny(deny: Statement, raw: parser.Json) -> Iterator[str]:
 
 
 def _suits(resource: Glob, permission: str) -> bool:
-    """Whether the pattern may match an ARN on which this is asked. That of a listing has the name `*`."""
+    """Returns whether the pattern may match an ARN on which this is asked. That of a listing has the name `*`."""
     parts = resource.text.split(":")
     if len(parts) > 2 and not Glob(parts[2]).matches(permission[:3]):
         return len(parts) < 6 and "*" in parts[1] + parts[2]
@@ -117,7 +119,8 @@ def _can_call(principal: Principal, known: Collection[str] | None) -> bool:
 
 
 def _check_conditions(deny: Statement, denied: Collection[str], *, is_for_topics: bool) -> Iterator[str]:
-    """`is_for_topics`: it covers what topics deliver."""
+    """Yields a warning for each condition that fails because no such request has its key. `is_for_topics` means that it
+    covers what topics deliver."""
     present = set(KEYS).difference(
         () if is_for_topics else SERVICE_KEYS, () if "sns:subscribe" in denied else SUBSCRIBE_KEYS
     )

@@ -22,6 +22,8 @@ _Call = tuple[str, str, str, str]
 
 
 class Verdict(Enum):
+    """Tells what a policy says about a request. SILENT means that no statement applies."""
+
     ALLOWED = "allowed"
     DENIED = "denied"
     SILENT = "silent"
@@ -29,8 +31,8 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """Whom a statement names: everybody, an account with all its users, one ARN, or a service; with none of these,
-    no caller."""
+    """Tells whom a statement names: everybody, an account with all its users, one ARN, or a service; with none of
+    these, no caller."""
 
     account: str = ""
     arn: str = ""
@@ -47,7 +49,8 @@ class Principal:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """`actions` are lower-case patterns, such as "sqs:get*". The is_not_… flags negate the corresponding list."""
+    """Allows or denies some principals some actions on some resources, under conditions. `actions` are lower-case
+    patterns, such as "sqs:get*". The is_not_… flags negate the corresponding list."""
 
     is_allow: bool
     principals: tuple[Principal, ...]
@@ -68,7 +71,7 @@ class Statement:
         return any([one.covers(caller) for one in self.principals]) is not self.is_not_principal
 
     def matches(self, caller: Caller, permission: str, resource: str) -> bool:
-        """Whether the statement applies, conditions aside."""
+        """Returns whether the statement applies, conditions aside."""
         action = f"{resource.split(':')[2]}:{permission.lower()}"
         return (
             self.names(caller)
@@ -78,13 +81,13 @@ class Statement:
         )
 
     def is_met(self, caller: Caller) -> bool:
-        """Whether all conditions hold."""
+        """Returns whether all conditions hold."""
         return all([condition.holds(caller) for condition in self.conditions])
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """All statements of a queue's policy."""
+    """Holds the parsed statements of a queue's, topic's or user's policy, and evaluates them."""
 
     statements: tuple[Statement, ...]
     _matching: dict[_Call, tuple[Statement, ...]] = field(default_factory=dict, compare=False, repr=False)
@@ -92,13 +95,14 @@ class Policy:
     day."""
 
     def verdict(self, caller: Caller, permission: str, resource: str) -> Verdict:
-        """The verdict on the caller performing `permission` ("SendMessage") on what has the ARN `resource`."""
+        """Returns the verdict on the caller performing `permission` ("SendMessage") on what has the ARN `resource`."""
         applying = [one.is_allow for one in self.list_applying(caller, permission, resource)]
         if not applying:
             return Verdict.SILENT
         return Verdict.ALLOWED if all(applying) else Verdict.DENIED
 
     def list_applying(self, caller: Caller, permission: str, resource: str) -> list[Statement]:
+        """Returns the statements that match the call and whose conditions hold."""
         call = permission, resource, caller.account, caller.user
         matching = self._matching.get(call)
         if matching is None:
@@ -109,5 +113,5 @@ class Policy:
         return [one for one in matching if one.is_met(caller)]
 
     def allows_something_to(self, caller: Caller) -> bool:
-        """Whether an Allow names the caller, who may then be told that the queue exists."""
+        """Returns whether an Allow names the caller, who may then be told that the queue exists."""
         return any(one.is_allow and one.names(caller) for one in self.statements)

@@ -15,8 +15,9 @@ _SHORT_ARN = re.compile(r"arn:[^:*?]*[*?][^:]*(:[^:]+){2,3}")
 
 
 def prune(statement: parser.Json) -> parser.Json | None:
-    """None if nothing is left. What is malformed stays, to be refused; so does a Deny that pairs SQS or SNS with
-    another service, to be warned of. Raises ValueError."""
+    """Returns the statement without the actions and resources of other services, or None if nothing is left. What is
+    malformed stays, to be refused; so does a Deny that pairs SQS or SNS with another service, to be warned of. Raises
+    ValueError."""
     pruned = dict(statement)
     for name in _SERVICE:
         given = parser.list_texts(parser.get_member(statement, name), name)
@@ -32,7 +33,7 @@ def prune(statement: parser.Json) -> parser.Json | None:
 
 
 def names_own_service(statement: parser.Json) -> bool:
-    """Whether an Action or Resource spells out SQS or SNS."""
+    """Returns whether an Action or Resource spells out SQS or SNS."""
     return any(
         pattern.fullmatch(text.lower()) and not is_foreign(name, text)
         for name, pattern in _SERVICE.items()
@@ -41,7 +42,7 @@ def names_own_service(statement: parser.Json) -> bool:
 
 
 def is_foreign(member: str, text: str) -> bool:
-    """Whether this "Action" or "Resource" is of another service, or of the parts of SNS that CQS lacks."""
+    """Returns whether this "Action" or "Resource" is of another service, or of the parts of SNS that CQS lacks."""
     text = text.lower()
     if MISSING_SNS_ACTION.fullmatch(text) or (text.startswith(_MISSING_SNS_VERBS) and text.endswith("*")):
         return True

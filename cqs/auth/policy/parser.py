@@ -47,13 +47,13 @@ def read(text: str) -> Policy:
 
 
 def check_grammar(text: str) -> None:
-    """As `read`, without SQS's quotas. Raises ValueError with the reason."""
+    """Checks a policy as `read` does, without SQS's quotas. Raises ValueError with the reason."""
     _policy(*decode(text))
 
 
 @lru_cache(maxsize=1_024)
 def read_stored(text: str) -> Policy | None:
-    """The policy of an existing queue, cached, whatever the quotas; None if it can't be parsed."""
+    """Returns the policy of an existing queue, cached, whatever the quotas; None if it can't be parsed."""
     try:
         return _policy(*decode(text))
     except ValueError:
@@ -61,7 +61,7 @@ def read_stored(text: str) -> Policy | None:
 
 
 def decode(text: str) -> tuple[object, list[Json]]:
-    """The version and the statements."""
+    """Returns the version and the raw statements of a policy's JSON. Raises ValueError."""
     try:
         value: object = json.loads(text, object_pairs_hook=_without_repeats, parse_constant=_refuse_constant)
     except RecursionError as error:
@@ -108,7 +108,8 @@ def parse_statement(raw: Json, *, is_with_variables: bool) -> Statement:
     is_allow = effect == "Allow"
 
     def resolve(name: str, listed: list[T | None], everything: T) -> tuple[T, ...]:
-        """None, which can't be evaluated, matches everything or nothing: whichever grants less."""
+        """Replaces or drops each None in the list. None, which can't be evaluated, matches everything or nothing:
+        whichever grants less."""
         is_wide = is_allow is (f"Not{name}" in raw)
         return tuple([one or everything for one in listed or [None] if one or is_wide])
 
@@ -136,14 +137,14 @@ def parse_statement(raw: Json, *, is_with_variables: bool) -> Statement:
 
 
 def get_member(raw: Json, name: str) -> object:
-    """The member of that name or its negation; None if there is neither."""
+    """Returns the member of that name or its negation; None if there is neither."""
     if name in raw and f"Not{name}" in raw:
         raise ValueError(f"a statement can't have both {name} and Not{name}")
     return raw.get(name, raw.get(f"Not{name}"))
 
 
 def list_principals(raw: Json) -> list[tuple[str, str]]:
-    """Kind and name of each."""
+    """Returns the kind and name of each principal of a statement."""
     value = get_member(raw, "Principal")
     if value is None:
         return []
@@ -179,7 +180,7 @@ def _resource(text: str, is_with_variables: bool) -> Glob | None:
 
 
 def list_conditions(raw: Json) -> list[tuple[str, str, list[str]]]:
-    """Operator, key and values of each."""
+    """Returns the operator, key and values of each condition of a statement."""
     value = raw.get("Condition")
     return [
         (operator, key, list_texts(values, f"{operator} on {key}"))
@@ -194,7 +195,7 @@ def _condition(operator: str, key: str, values: list[str], is_with_variables: bo
 
 
 def _object(value: object, what: str, members: set[str] | None) -> Json:
-    """The value, if it is an object with no members other than these."""
+    """Returns the value, if it is an object with no members other than these."""
     if not isinstance(value, dict):
         raise ValueError(f"{what} is not an object")
     unknown = [] if members is None else sorted(value.keys() - members)
@@ -210,7 +211,7 @@ def _as_list(value: object) -> list[object]:
 
 
 def list_texts(value: object, what: str) -> list[str]:
-    """A string or a list of strings; numbers and booleans are converted."""
+    """Returns a string or a list of strings as a list. Numbers and booleans are converted."""
     listed = _as_list(value)
     if not all(isinstance(one, str | int | float) for one in listed):
         raise ValueError(f"{what} must be a string or a list of strings")
