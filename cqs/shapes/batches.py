@@ -13,6 +13,8 @@ from cqs.shapes.shape import Int32, Output, Shape
 
 
 class BatchResultErrorEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Tells why one entry of a batch failed."""
+
     id: str
     sender_fault: bool
     code: str
@@ -20,6 +22,8 @@ class BatchResultErrorEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageBatchRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    """Holds one message of a batch, under an id that the caller chooses."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "MessageAttributes": "MessageAttribute",
         "MessageSystemAttributes": "MessageSystemAttribute",
@@ -35,6 +39,8 @@ class SendMessageBatchRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageBatchRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to store up to ten messages in one queue."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Entries": "SendMessageBatchRequestEntry"}
 
     queue_url: str
@@ -42,6 +48,8 @@ class SendMessageBatchRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageBatchResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Acknowledges one message of a batch with its id and digests."""
+
     id: str
     message_id: str
     md5_of_message_body: str = msgspec.field(name="MD5OfMessageBody")
@@ -51,6 +59,8 @@ class SendMessageBatchResultEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageBatchResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists the entries that succeeded and those that failed."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "Successful": "SendMessageBatchResultEntry",
         "Failed": "BatchResultErrorEntry",
@@ -61,11 +71,15 @@ class SendMessageBatchResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class DeleteMessageBatchRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    """Names one message to delete by its receipt handle."""
+
     id: str
     receipt_handle: str
 
 
 class DeleteMessageBatchRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to delete up to ten received messages."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Entries": "DeleteMessageBatchRequestEntry"}
 
     queue_url: str
@@ -73,10 +87,14 @@ class DeleteMessageBatchRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class DeleteMessageBatchResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Names an entry that succeeded."""
+
     id: str
 
 
 class DeleteMessageBatchResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists the entries that succeeded and those that failed."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "Successful": "DeleteMessageBatchResultEntry",
         "Failed": "BatchResultErrorEntry",
@@ -87,12 +105,16 @@ class DeleteMessageBatchResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeMessageVisibilityBatchRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    """Holds a receipt handle and its new timeout, in seconds from now."""
+
     id: str
     receipt_handle: str
     visibility_timeout: Int32 | None = None
 
 
 class ChangeMessageVisibilityBatchRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for new visibility timeouts for up to ten received messages."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Entries": "ChangeMessageVisibilityBatchRequestEntry"}
 
     queue_url: str
@@ -100,10 +122,14 @@ class ChangeMessageVisibilityBatchRequest(Shape, frozen=True, kw_only=True, gc=F
 
 
 class ChangeMessageVisibilityBatchResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Names an entry that succeeded."""
+
     id: str
 
 
 class ChangeMessageVisibilityBatchResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists the entries that succeeded and those that failed."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "Successful": "ChangeMessageVisibilityBatchResultEntry",
         "Failed": "BatchResultErrorEntry",

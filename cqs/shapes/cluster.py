@@ -1,4 +1,4 @@
-"""DescribeCluster."""
+"""Input and output of DescribeCluster, by which a client finds the nodes."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from cqs.shapes.shape import Output, Shape
 
 
 class DescribeClusterRequest(Shape, frozen=True, kw_only=True, gc=False):
-    pass
+    """Asks for the nodes that a client can call directly."""
 
 
 class ClusterNode(Output, frozen=True, kw_only=True, gc=False):
-    """`worker_ids` are opaque, and change with each start."""
+    """Describes a node that a client can call directly. `worker_ids` are opaque, and change with each start."""
 
     url: str
     worker_ids: list[str]
@@ -18,7 +18,7 @@ class ClusterNode(Output, frozen=True, kw_only=True, gc=False):
 
 
 class DescribeClusterResult(Output, frozen=True, kw_only=True, gc=False):
-    """`worker_id` and `ready` describe the worker that answers."""
+    """Lists the nodes, with the version of that list. `worker_id` and `ready` describe the worker that answers."""
 
     view_version: str
     nodes: list[ClusterNode] = []

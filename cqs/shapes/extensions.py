@@ -17,7 +17,7 @@ _Time = Annotated[int, msgspec.Meta(ge=0, lt=2**48)]
 
 
 class PopMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """The result is that of ReceiveMessage."""
+    """Asks to receive and delete messages in one step. The result is that of ReceiveMessage."""
 
     queue_url: str
     message_system_attribute_names: list[str] | None = None
@@ -27,7 +27,7 @@ class PopMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """A message must match all filters."""
+    """Asks for a page of messages without receiving them. A message must match all filters."""
 
     queue_url: str
     state: str = "ready"
@@ -43,7 +43,7 @@ class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
-    """A message as stored. `address` identifies it in GetMessage and ResendMessage, even after a move, when
+    """Describes a message as stored. `address` identifies it in GetMessage and ResendMessage, even after a move, when
     `message_id` is still that of its first queue; `visible_at` is when a delayed or in-flight message becomes visible,
     0 = it is visible."""
 
@@ -60,7 +60,8 @@ class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
 
 
 class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`scanned` messages were examined. With a NextToken there may be more, even if no message has matched yet."""
+    """Holds a page of matching messages. `scanned` messages were examined. With a NextToken there may be more, even if
+    no message has matched yet."""
 
     messages: list[PeekedMessage]
     scanned: int
@@ -68,18 +69,21 @@ class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class GetMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`message_id`: a message ID or an address."""
+    """Asks for one message, by its id or address, without receiving it."""
 
     queue_url: str
     message_id: str
 
 
 class GetMessageResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds the message that was found."""
+
     message: PeekedMessage
 
 
 class ResendMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Omitted members keep their values. MessageAttributes replaces all attributes."""
+    """Asks to send a copy of a stored message, with any edits. Omitted members keep their values. MessageAttributes
+    replaces all attributes."""
 
     queue_url: str
     message_id: str
@@ -93,6 +97,8 @@ class ResendMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ResendMessageResult(Output, frozen=True, kw_only=True, gc=False):
+    """Acknowledges the copy, and tells whether the original was deleted."""
+
     message_id: str
     md5_of_message_body: str = msgspec.field(name="MD5OfMessageBody")
     sequence_number: str = ""
@@ -102,7 +108,8 @@ class ResendMessageResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`change`: delete, reveal, hide or hasten; hide requires `visibility_timeout`, in seconds from now."""
+    """Asks to change messages by id, without receipt handles. `change`: delete, reveal, hide or hasten; hide requires
+    `visibility_timeout`, in seconds from now."""
 
     queue_url: str
     message_ids: list[str]
@@ -111,7 +118,8 @@ class ChangeMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeMessagesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`missed` messages were gone or in another state, except the `uncertain` ones, whose search stopped early."""
+    """Counts the changed messages, and names the others. `missed` messages were gone or in another state, except the
+    `uncertain` ones, whose search stopped early."""
 
     changed: int
     missed: list[str] = []
@@ -119,7 +127,7 @@ class ChangeMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """A message with its past. `visible_at` is when its delay ends; 0 = it has none."""
+    """Holds a message with its past. `visible_at` is when its delay ends; 0 means that it has none."""
 
     message_body: str
     message_attributes: dict[str, MessageAttributeValue] = {}
@@ -134,27 +142,29 @@ class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True
 
 
 class ImportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to store messages in order, with their delays and receive counts."""
+
     queue_url: str
     entries: list[ImportEntry]
 
 
 class ImportMessagesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`message_ids` are those of the first entries, which are stored. `failed` says why the next one is not; its id is
-    its index."""
+    """Tells how far an import got. `message_ids` are those of the first entries, which are stored. `failed` says why
+    the next one is not; its id is its index."""
 
     message_ids: list[str]
     failed: BatchResultErrorEntry | None = None
 
 
 class DrainNodeRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`draining` false puts the node back into service."""
+    """Asks the node that is called to prepare for a stop. `draining` false puts the node back into service."""
 
     draining: bool = True
 
 
 class DrainNodeResult(Output, frozen=True, kw_only=True, gc=False):
-    """`answered_receives` were waiting; `workers` are the node's processes that were drained. On a pair,
-    `active_server` and `active_url` name the active one, and `draining` says whether that hands over now."""
+    """Tells what the drain did. `answered_receives` were waiting; `workers` are the node's processes that were drained.
+    On a pair, `active_server` and `active_url` name the active one, and `draining` says whether that hands over now."""
 
     draining: bool
     answered_receives: int
@@ -164,23 +174,27 @@ class DrainNodeResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class HealthCheckRequest(Shape, frozen=True, kw_only=True, gc=False):
-    pass
+    """Asks whether the parts of the server respond."""
 
 
 class HealthCheckResult(Output, frozen=True, kw_only=True, gc=False):
+    """Confirms that the server is healthy, and gives its version."""
+
     status: str
     version: str
 
 
 class GetNodeStatisticsRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`chart_range` (5m, 10m, 1h, 6h, 1d, 7d) requests a chart; with a queue URL, of that queue."""
+    """Asks for the figures of the node that is called, or of one queue. `chart_range` (5m, 10m, 1h, 6h, 1d, 7d)
+    requests a chart; with a queue URL, of that queue."""
 
     queue_url: str | None = None
     chart_range: str | None = None
 
 
 class ActionStatistics(Output, frozen=True, kw_only=True, gc=False):
-    """Since the node started. Seconds are upper bounds of histogram buckets."""
+    """Counts and times the calls of one action since the node started. Seconds are upper bounds of histogram
+    buckets."""
 
     calls: int
     failures: dict[str, int] = {}
@@ -189,7 +203,7 @@ class ActionStatistics(Output, frozen=True, kw_only=True, gc=False):
 
 
 class QueueStatistics(Output, frozen=True, kw_only=True, gc=False):
-    """Counts over the last ten minutes, and the current number of messages."""
+    """Holds counts over the last ten minutes, and the current number of messages."""
 
     sent: int
     received: int
@@ -204,8 +218,8 @@ class QueueStatistics(Output, frozen=True, kw_only=True, gc=False):
 
 
 class Chart(Output, frozen=True, kw_only=True, gc=False):
-    """Point i is the period that starts at `start` + i * `period` (Unix time and length in seconds); its values are in
-    the order of `fields`, null = not sampled."""
+    """Holds time series. Point i is the period that starts at `start` + i * `period` (Unix time and length in seconds);
+    its values are in the order of `fields`, null = not sampled."""
 
     fields: list[str]
     start: int
@@ -214,8 +228,8 @@ class Chart(Output, frozen=True, kw_only=True, gc=False):
 
 
 class StoreHost(Output, frozen=True, kw_only=True, gc=False):
-    """A Cassandra host, as the node's driver sees it. `up` null = the node does not connect to this host and has not
-    been notified of its state yet."""
+    """Describes a Cassandra host, as the node's driver sees it. `up` null = the node does not connect to this host and
+    has not been notified of its state yet."""
 
     address: str
     data_center: str
@@ -225,14 +239,14 @@ class StoreHost(Output, frozen=True, kw_only=True, gc=False):
 
 
 class StoreFile(Output, frozen=True, kw_only=True, gc=False):
-    """A file of the embedded store."""
+    """Describes a file of the embedded store."""
 
     path: str
     size_bytes: int
 
 
 class PairServer(Output, frozen=True, kw_only=True, gc=False):
-    """A server of a pair; one that is not active stands by."""
+    """Describes a server of a pair; one that is not active stands by."""
 
     name: str
     url: str
@@ -241,7 +255,7 @@ class PairServer(Output, frozen=True, kw_only=True, gc=False):
 
 
 class StorePlaces(Output, frozen=True, kw_only=True, gc=False):
-    """Where the data is stored, or which servers share it; all are empty for an in-memory store."""
+    """Tells where the data is stored, or which servers share it; all are empty for an in-memory store."""
 
     hosts: list[StoreHost]
     files: list[StoreFile]
@@ -249,15 +263,15 @@ class StorePlaces(Output, frozen=True, kw_only=True, gc=False):
 
 
 class Home(Output, frozen=True, kw_only=True, gc=False):
-    """Which data centre serves the queue, and since when; empty = none yet."""
+    """Tells which data centre serves the queue, and since when; empty = none yet."""
 
     data_center: str = ""
     since: int = 0
 
 
 class GetNodeStatisticsResult(Output, frozen=True, kw_only=True, gc=False):
-    """`totals` cover the queue if one is requested, else the node. Where the store has several data centres,
-    `data_center` is this node's, and `home` is the queue's."""
+    """Holds the figures of one node. `totals` cover the queue if one is requested, else the node. Where the store has
+    several data centres, `data_center` is this node's, and `home` is the queue's."""
 
     version: str
     data_center: str = ""
@@ -272,7 +286,7 @@ class GetNodeStatisticsResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListQueuesExtendedRequest(ListQueuesRequest, frozen=True, kw_only=True, gc=False):
-    """AWS's ListQueues, with additional members."""
+    """Adds CQS's own members to the input of AWS's ListQueues."""
 
     containing_messages_only: bool = False
     complete: bool = False
@@ -280,5 +294,7 @@ class ListQueuesExtendedRequest(ListQueuesRequest, frozen=True, kw_only=True, gc
 
 
 class ListQueuesExtendedResult(ListQueuesResult, frozen=True, kw_only=True, gc=False):
+    """Adds to a page of queues the other accounts that have a queue or topic."""
+
     other_accounts: list[str] | None = None
     """It is absent unless the caller asked, and may know."""

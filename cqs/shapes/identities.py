@@ -6,13 +6,13 @@ from cqs.shapes.shape import Output, Shape
 
 
 class ListUsersRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`user_name` "" = all."""
+    """Asks for one user, or for all if `user_name` is empty."""
 
     user_name: str = ""
 
 
 class AddUserRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`account` "" = the caller's; `password` "" = the user can't log in to the console."""
+    """Asks to create a user, by default in the caller's account. Without a password it can't log in to the console."""
 
     user_name: str
     role: str = "operator"
@@ -21,7 +21,8 @@ class AddUserRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class AddRestrictedUserRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Not a member of AddUser, which an older server would ignore. `account` "" = the caller's."""
+    """Asks to create a user with a policy, by default in the caller's account. It is an action of its own, since an
+    older server would ignore a policy in AddUser."""
 
     user_name: str
     policy: str
@@ -30,14 +31,15 @@ class AddRestrictedUserRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SetUserPolicyRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`policy` "" removes it."""
+    """Asks to replace a user's policy. An empty `policy` removes it."""
 
     user_name: str
     policy: str
 
 
 class CheckAccessRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`resource`: an ARN, or a name in the user's account. `source_ip` "" = unknown."""
+    """Asks whether a user may perform an action. `resource`: an ARN, or a name in the user's account. `source_ip` "" =
+    unknown."""
 
     user_name: str
     action: str
@@ -47,33 +49,41 @@ class CheckAccessRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class CheckAccessResult(Output, frozen=True, kw_only=True, gc=False):
+    """Tells whether the call would be allowed, and why."""
+
     allowed: bool
     reason: str
 
 
 class SetPasswordRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`password` "" removes it."""
+    """Asks to replace a user's console password. An empty `password` removes it."""
 
     user_name: str
     password: str
 
 
 class SetRoleRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to give a user the role administrator, operator or read_only."""
+
     user_name: str
     role: str
 
 
 class SetUserEnabledRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to allow or block a user's logins and keys."""
+
     user_name: str
     enabled: bool
 
 
 class DropUserRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to delete a user with its keys."""
+
     user_name: str
 
 
 class AddKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """An omitted id or secret is generated."""
+    """Asks to create an access key for a user. An omitted id or secret is generated."""
 
     user_name: str
     key_id: str = ""
@@ -81,19 +91,25 @@ class AddKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SetKeyEnabledRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to accept or refuse the signatures of an access key."""
+
     key_id: str
     enabled: bool
 
 
 class DropKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to delete an access key for good."""
+
     key_id: str
 
 
 class ResealKeysRequest(Shape, frozen=True, kw_only=True, gc=False):
-    pass
+    """Asks to encrypt the stored keys again with the first master key."""
 
 
 class KeyEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Describes an access key without its secret. Times are Unix milliseconds."""
+
     key_id: str
     enabled: bool
     created_at: int
@@ -101,6 +117,8 @@ class KeyEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class UserEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Describes a user and its keys, without any secret."""
+
     user_name: str
     user_id: str
     account: str
@@ -113,25 +131,29 @@ class UserEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists users that the caller manages."""
+
     users: list[UserEntry]
 
 
 class UserResult(Output, frozen=True, kw_only=True, gc=False):
-    """The user after the change. `warnings` are about a policy that was set."""
+    """Holds the user after the change. `warnings` are about a policy that was set."""
 
     user: UserEntry
     warnings: list[str] = []
 
 
 class AddKeyResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds the new key with its secret, which is never shown again."""
+
     key_id: str
     secret: str
     user: UserEntry
 
 
 class ResealKeysResult(Output, frozen=True, kw_only=True, gc=False):
-    """`resealed` of `total` access keys were not encrypted with the first master key before, nor were so many
-    `sealing_keys` and `data_keys`."""
+    """Counts the keys that were encrypted again. `resealed` of `total` access keys were not encrypted with the first
+    master key before, nor were so many `sealing_keys` and `data_keys`."""
 
     resealed: int
     total: int
@@ -140,7 +162,7 @@ class ResealKeysResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 def carries_secret(request: Shape) -> bool:
-    """Whether a password or a key's secret is in the request, or will be in its response."""
+    """Returns whether a password or a key's secret is in the request, or will be in its response."""
     if isinstance(request, AddUserRequest | SetPasswordRequest):
         return bool(request.password)
     return isinstance(request, AddKeyRequest)

@@ -8,12 +8,16 @@ from cqs.shapes.shape import Int32, Output, Shape
 
 
 class PeekKeptCopiesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for a page of the copies that a subscriber has refused."""
+
     subscription_arn: str
     max_results: Int32 | None = None
     next_token: str | None = None
 
 
 class KeptCopy(Output, frozen=True, kw_only=True, gc=False):
+    """Describes a copy that a subscriber has refused, and why."""
+
     message_id: str
     refused_at: int
     reason: str
@@ -23,7 +27,7 @@ class KeptCopy(Output, frozen=True, kw_only=True, gc=False):
 
 
 class PeekKeptCopiesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`kept` counts all. `problem`: why the queue takes no copy now."""
+    """Holds a page of refused copies. `kept` counts all. `problem`: why the queue takes no copy now."""
 
     kept: int
     problem: str
@@ -32,13 +36,15 @@ class PeekKeptCopiesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class RedriveSubscriptionRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to deliver a subscription's kept copies, or its dead letters, again."""
+
     subscription_arn: str
     dead_letters: bool = False
     next_token: str | None = None
 
 
 class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
-    """`reason`: of the first copy that was refused again."""
+    """Counts what became of one page of copies. `reason` is that of the first copy that was refused again."""
 
     sent: int
     refused: int
@@ -48,16 +54,20 @@ class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class PurgeKeptCopiesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to delete the copies that a subscriber has refused."""
+
     subscription_arn: str
 
 
 class ListWebhooksRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for the state of a topic's webhooks, including pending ones."""
+
     topic_arn: str
     next_token: str | None = None
 
 
 class Webhook(Output, frozen=True, kw_only=True, gc=False):
-    """This is a webhook's state. `endpoint` has no password, and `problem` says why it takes no copy now."""
+    """Describes a webhook's state. `endpoint` has no password, and `problem` says why it takes no copy now."""
 
     endpoint: str
     pending_confirmation: bool
@@ -65,5 +75,7 @@ class Webhook(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListWebhooksResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds a page of the webhooks that the caller may see."""
+
     webhooks: list[Webhook]
     next_token: str = ""

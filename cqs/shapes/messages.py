@@ -11,7 +11,7 @@ from cqs.shapes.shape import Int32, Output, Shape
 
 
 class MessageAttributeValue(Output, frozen=True, kw_only=True, gc=False):
-    """The value of a message attribute, in requests and responses."""
+    """Holds the value of a message attribute, in requests and responses."""
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "StringListValues": "StringListValue",
@@ -26,6 +26,8 @@ class MessageAttributeValue(Output, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to store one message in a queue."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "MessageAttributes": "MessageAttribute",
         "MessageSystemAttributes": "MessageSystemAttribute",
@@ -41,6 +43,8 @@ class SendMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SendMessageResult(Output, frozen=True, kw_only=True, gc=False):
+    """Acknowledges a message with its id, and the digests that SDKs verify."""
+
     md5_of_message_body: str = msgspec.field(name="MD5OfMessageBody")
     md5_of_message_attributes: str = msgspec.field(default="", name="MD5OfMessageAttributes")
     md5_of_message_system_attributes: str = msgspec.field(default="", name="MD5OfMessageSystemAttributes")
@@ -49,6 +53,8 @@ class SendMessageResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ReceiveMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for up to ten messages, which are then hidden from other receives."""
+
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {
         "AttributeNames": "AttributeName",
         "MessageSystemAttributeNames": "MessageSystemAttributeName",
@@ -66,7 +72,7 @@ class ReceiveMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class Message(Output, frozen=True, kw_only=True, gc=False):
-    """A message as ReceiveMessage returns it."""
+    """Holds a message as ReceiveMessage returns it."""
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Attributes": "Attribute", "MessageAttributes": "MessageAttribute"}
 
@@ -80,7 +86,7 @@ class Message(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ReceiveMessageResult(Output, frozen=True, kw_only=True, gc=False):
-    """An empty receive has no Messages member at all."""
+    """Holds the received messages. An empty receive has no Messages member at all."""
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Messages": "Message"}
 
@@ -88,5 +94,7 @@ class ReceiveMessageResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class DeleteMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to delete a received message by its receipt handle."""
+
     queue_url: str
     receipt_handle: str

@@ -13,7 +13,7 @@ class PauseQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class PauseQueueResult(Output, frozen=True, kw_only=True, gc=False):
-    """The queue's retention in seconds, and for a timed pause its end in Unix milliseconds."""
+    """Holds the queue's retention in seconds, and for a timed pause its end in Unix milliseconds."""
 
     message_retention_period: int
     paused_until: int | None = None
@@ -26,6 +26,6 @@ class ResumeQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ResumeQueueResult(Output, frozen=True, kw_only=True, gc=False):
-    """Whether there was a pause to end."""
+    """Tells whether there was a pause to end."""
 
     was_paused: bool

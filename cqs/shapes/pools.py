@@ -8,6 +8,8 @@ from cqs.shapes.shape import Int32, Output, Shape
 
 
 class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
+    """Extends the result of a send, to tell that a pool has the message's key already."""
+
     duplicate: bool = False
     """Nothing was stored, because the message with this id has the same key. AWS's SDKs ignore this member."""
     job_id: str = ""
@@ -15,11 +17,15 @@ class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
 
 
 class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):
+    """Extends an entry of a batch's result with the members of `SentResult`."""
+
     duplicate: bool = False
     job_id: str = ""
 
 
 class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    """Tells whether to extend one lease, or to requeue, complete or dead-letter its message."""
+
     id: str
     receipt_handle: str
     change: str
@@ -31,24 +37,30 @@ class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeLeasesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to extend or end up to 100 leases."""
+
     queue_url: str
     entries: list[ChangeLeasesRequestEntry]
 
 
 class ChangeLeasesResultEntry(Output, frozen=True, kw_only=True, gc=False):
-    """`dropped`: it was deleted, since the pool has no dead-letter queue."""
+    """Names an entry that succeeded. `dropped` means that its message was deleted, since the pool has no dead-letter
+    queue."""
 
     id: str
     dropped: bool = False
 
 
 class ChangeLeasesResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists the entries that succeeded and those that failed."""
+
     successful: list[ChangeLeasesResultEntry] = []
     failed: list[BatchResultErrorEntry] = []
 
 
 class CancelMessagesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
-    """Either an id, or a key in a zone. With `search`, the id may also be that of a job, in that zone or in any."""
+    """Names a message to cancel by either an id, or a key in a zone. With `search`, the id may also be that of a job,
+    in that zone or in any."""
 
     id: str
     message_id: str | None = None
@@ -58,22 +70,28 @@ class CancelMessagesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class CancelMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to cancel up to 100 messages of a pool, without receipt handles."""
+
     queue_url: str
     entries: list[CancelMessagesRequestEntry]
 
 
 class CancelMessagesResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Tells what became of the message that one entry named."""
+
     id: str
     outcome: str
 
 
 class CancelMessagesResult(Output, frozen=True, kw_only=True, gc=False):
+    """Lists the entries that succeeded and those that failed."""
+
     successful: list[CancelMessagesResultEntry] = []
     failed: list[BatchResultErrorEntry] = []
 
 
 class TenantLimits(Output, frozen=True, kw_only=True, gc=False):
-    """0 = no limit."""
+    """Holds a tenant's weight and limits, and whether it is paused. A limit of 0 means none."""
 
     weight: int | None = None
     concurrency: int | None = None
@@ -82,7 +100,8 @@ class TenantLimits(Output, frozen=True, kw_only=True, gc=False):
 
 
 class TenantEntry(Output, frozen=True, kw_only=True, gc=False):
-    """`limits` are in effect; `own_limits` are those of them that SetTenant has set."""
+    """Describes a tenant's backlog and limits. `limits` are in effect; `own_limits` are those of them that SetTenant
+    has set."""
 
     tenant: str
     ready: int
@@ -94,6 +113,8 @@ class TenantEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListTenantsRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for a page of a pool's tenants."""
+
     queue_url: str
     prefix: str = ""
     max_results: Int32 | None = None
@@ -102,11 +123,15 @@ class ListTenantsRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ListTenantsResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds a page of tenants, and the token for the next."""
+
     tenants: list[TenantEntry]
     next_token: str = ""
 
 
 class ZoneEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Counts the messages of one zone by state."""
+
     zone: str
     tenant: str
     ready: int
@@ -116,16 +141,20 @@ class ZoneEntry(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListZonesRequest(ListTenantsRequest, frozen=True, kw_only=True, gc=False):
+    """Asks for a page of the zones of a pool, or of one tenant."""
+
     tenant: str | None = None
 
 
 class ListZonesResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds a page of zones, and the token for the next."""
+
     zones: list[ZoneEntry]
     next_token: str = ""
 
 
 class SetTenantRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Absent limits stay, unless `reset`."""
+    """Asks to change a tenant's own limits. Absent limits stay, unless `reset`."""
 
     queue_url: str
     tenant: str
@@ -137,12 +166,14 @@ class SetTenantRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class SetTenantResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds the limits now in effect, and those of them that are the tenant's own."""
+
     limits: TenantLimits
     own_limits: TenantLimits
 
 
 class PurgeZoneRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """A zone, or a whole tenant."""
+    """Asks to delete the messages of a zone, or of a whole tenant."""
 
     queue_url: str
     zone: str | None = None
@@ -150,5 +181,7 @@ class PurgeZoneRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class PurgeZoneResult(Output, frozen=True, kw_only=True, gc=False):
+    """Counts the deleted messages, and tells whether another call is needed."""
+
     purged: int
     has_more: bool

@@ -28,14 +28,14 @@ MAP_KEYS: Mapping[str, str] = {"Tag": "Key"}
 
 
 def name_pair(element: str, is_flattened: bool) -> tuple[str, str]:
-    """The Query protocol's names for the key and the value in a map with this element name."""
+    """Returns the Query protocol's names for the key and the value in a map with this element name."""
     return (
         ("key", "value") if element == "Attributes" and not is_flattened else (MAP_KEYS.get(element, "Name"), "Value")
     )
 
 
 class Shape(msgspec.Struct, frozen=True, kw_only=True, gc=False, rename="pascal"):
-    """Any structure on the wire."""
+    """A shape is any structure on the wire."""
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {}
     IS_FLATTENED: ClassVar[bool] = True
@@ -43,4 +43,4 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, gc=False, rename="pascal"
 
 
 class Output(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """A response, or a part of one: members that equal their default are omitted, as in SQS."""
+    """An output is a response, or a part of one: members that equal their default are omitted, as in SQS."""

@@ -7,10 +7,14 @@ from cqs.shapes.shape import Output, Shape
 
 
 class DescribeShardsRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for a queue's shards, their load, and the autoscaler's decisions."""
+
     queue_url: str
 
 
 class ShardLimits(Output, frozen=True, kw_only=True, gc=False):
+    """Holds the range within which a queue is scaled, and the load that one shard should carry."""
+
     min_shards: int
     max_shards: int
     rate: int
@@ -21,7 +25,8 @@ class ShardLimits(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ShardDescription(Output, frozen=True, kw_only=True, gc=False):
-    """`state` is "writable", "draining" or "retired". The counts are None while the cache can't tell."""
+    """Describes the load and the backlog of one shard. `state` is "writable", "draining" or "retired". The counts are
+    None while the cache can't tell."""
 
     shard: int
     state: str
@@ -35,7 +40,8 @@ class ShardDescription(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ProducerDescription(Output, frozen=True, kw_only=True, gc=False):
-    """`shard` is None if its sends are spread, or if their groups choose the shard."""
+    """Describes how much one producer sends, and to which shard. `shard` is None if its sends are spread, or if their
+    groups choose the shard."""
 
     producer: str
     shard: int | None = None
@@ -44,6 +50,8 @@ class ProducerDescription(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ScalingDecision(Output, frozen=True, kw_only=True, gc=False):
+    """Records a step of the autoscaler, and its reason."""
+
     at: int
     step: str
     writable: int
@@ -52,6 +60,8 @@ class ScalingDecision(Output, frozen=True, kw_only=True, gc=False):
 
 
 class DescribeShardsResult(Output, frozen=True, kw_only=True, gc=False):
+    """Tells how many shards a queue has and needs, and how its load is spread over them."""
+
     wanted: int
     writable: int
     readable: int

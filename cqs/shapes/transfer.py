@@ -17,7 +17,7 @@ _Text = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{0,128}\Z")]
 
 
 class ExportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """`local_only`: other data centres are not asked."""
+    """Asks for a page of messages in any state. With `local_only`, other data centres are not asked."""
 
     queue_url: str | None = None
     subscription_arn: str | None = None
@@ -27,7 +27,8 @@ class ExportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ExportMessagesResult(Output, frozen=True, kw_only=True, gc=False):
-    """`damaged` has the addresses of messages that can't be read. `partial`: other data centres were not asked."""
+    """Holds a page of exported messages. `damaged` has the addresses of messages that can't be read. `partial`: other
+    data centres were not asked."""
 
     messages: list[PeekedMessage]
     damaged: list[str] = []
@@ -36,7 +37,8 @@ class ExportMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ContinueImportRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """If the import's checkpoint is `old_checkpoint`, stores the entries and makes it `new_checkpoint`; "" = none."""
+    """Asks to store the next part of an import, in a way that is safe to repeat. If the import's checkpoint is
+    `old_checkpoint`, stores the entries and makes it `new_checkpoint`; "" = none."""
 
     queue_url: str | None = None
     subscription_arn: str | None = None
@@ -47,7 +49,8 @@ class ContinueImportRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ContinueImportResult(Output, frozen=True, kw_only=True, gc=False):
-    """`checkpoint` is the import's after the call. With `failed`, whose id is an entry's index, nothing is stored."""
+    """Tells how far the import has got. `checkpoint` is the import's after the call. With `failed`, whose id is an
+    entry's index, nothing is stored."""
 
     checkpoint: str = ""
     failed: BatchResultErrorEntry | None = None

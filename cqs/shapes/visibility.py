@@ -1,4 +1,4 @@
-"""ChangeMessageVisibility."""
+"""The input of ChangeMessageVisibility, which has no output."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from cqs.shapes.shape import Int32, Shape
 
 
 class ChangeMessageVisibilityRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to keep a received message hidden for so many seconds from now."""
+
     queue_url: str
     receipt_handle: str
     visibility_timeout: Int32
