@@ -10,9 +10,9 @@ SECONDS = "seconds"
 
 
 class Kind(NamedTuple):
-    """`allowed` completes "It is …". `read` returns None for an invalid text, except that JSON raises errors of its
-    own. `refusal` replaces the usual reason, and may hold `{name}`. A number has a `unit`, and a choice has `labels`,
-    which are what the console calls its values."""
+    """Describes how an option's value is parsed, written and explained. `allowed` completes "It is …". `read` returns
+    None for an invalid text, except that JSON raises errors of its own. `refusal` replaces the usual reason, and may
+    hold `{name}`. A number has a `unit`, and a choice has `labels`, which are what the console calls its values."""
 
     allowed: str
     read: Callable[[str], Any]
@@ -31,7 +31,8 @@ SWITCH = Kind(
 
 
 def number(low: int, high: int, unit: str, *, scale: int = 1, digits: str = "[0-9]{1,10}") -> Kind:
-    """The range is in the unit of the text; the field holds `scale` times as much."""
+    """Returns the kind for whole numbers from `low` to `high`. The range is in the unit of the text; the field holds
+    `scale` times as much."""
 
     def read(text: str) -> int | None:
         return int(text) * scale if re.fullmatch(digits, text) and low <= int(text) <= high else None
@@ -41,7 +42,7 @@ def number(low: int, high: int, unit: str, *, scale: int = 1, digits: str = "[0-
 
 
 def duration(low_s: int, high_s: int) -> Kind:
-    """Seconds, for a field in milliseconds."""
+    """Returns the kind for a text in seconds, for a field in milliseconds."""
     return number(low_s, high_s, SECONDS, scale=1_000)
 
 
@@ -59,6 +60,7 @@ def choice(labels: Mapping[str, str]) -> Kind:
 
 
 def words(*values: str, advice: str = "") -> Kind:
-    """A tag's choice. `advice` ends the refusal if there is only one value."""
+    """Returns the kind for a tag that takes one of these words. `advice` ends the refusal if there is only one
+    value."""
     refusal = f"The only value of {{name}} is {values[0]}. {advice}".strip() if len(values) == 1 else ""
     return choice({value: value for value in values})._replace(refusal=refusal)

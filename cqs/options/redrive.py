@@ -15,7 +15,8 @@ _BAD_ALLOW = "Amazon SQS can't create the redrive allow policy, as it's in an un
 
 
 def parse_redrive(name: str, text: str) -> Redrive | None:
-    """None for "". Raises InvalidParameterValue. Whether the target exists and fits is checked by the service."""
+    """Parses a RedrivePolicy, or returns None for "". Raises InvalidParameterValue. Whether the target exists and fits
+    is checked by the service."""
     if not text:
         return None
     policy = _json_object(text)
@@ -40,7 +41,7 @@ def write_redrive(redrive: Redrive | None) -> str:
 
 
 def parse_redrive_allow(name: str, text: str) -> RedriveAllow | None:
-    """None for "". Raises InvalidParameterValue."""
+    """Parses a RedriveAllowPolicy, or returns None for "". Raises InvalidParameterValue."""
     if not text:
         return None
     policy = _json_object(text)
@@ -72,7 +73,7 @@ def write_redrive_allow(allow: RedriveAllow | None) -> str:
 
 
 def _receive_count(name: str, text: str, count: object) -> int:
-    """As on AWS, the number may also be a string."""
+    """Returns the checked maxReceiveCount. As on AWS, the number may also be a string."""
     is_text = isinstance(count, str) and count.isascii() and count.isdigit() and len(count) <= 5
     number = int(count) if is_text and isinstance(count, str) else count
     if isinstance(count, float) and count.is_integer():

@@ -23,7 +23,7 @@ HINT_AUTO, HINT_MAX = 0, 1_000
 
 
 class Fits(StrEnum):
-    """The queues on which an option has an effect. An attribute fits ALL or FIFO, and is refused elsewhere."""
+    """Names the queues on which an option has an effect. An attribute fits ALL or FIFO, and is refused elsewhere."""
 
     ALL = "all"
     FIFO = "FIFO"
@@ -34,8 +34,8 @@ class Fits(StrEnum):
 
 @dataclass(frozen=True)
 class Option:
-    """`field` is an attribute's field of `Settings`. That of a tag is of `Pool` if it fits POOLS, of `Sla` if it fits
-    AUTOSCALED, and "" if code asks the row for its value."""
+    """Describes one option of a queue. For an attribute, `field` names its field in `Settings`. For a tag, it names one
+    in `Pool` if the tag fits POOLS or in `Sla` if it fits AUTOSCALED, and is "" if code asks the row for its value."""
 
     name: str
     field: str
@@ -46,11 +46,14 @@ class Option:
 
 @dataclass(frozen=True)
 class QueueAttribute(Option):
+    """Describes an option that is set as one of SQS's queue attributes."""
+
     label: str
     """What the console calls it."""
 
     def parse(self, text: str) -> Any:
-        """Raises InvalidAttributeValue or, for a document, InvalidParameterValue."""
+        """Converts the attribute's text to the value of its field. Raises InvalidAttributeValue or, for a document,
+        InvalidParameterValue."""
         if (value := self.kind.read(text)) is None and self.kind.allowed != JSON:
             reason = self.kind.refusal.format(name=self.name) or f"Must be {self.kind.allowed}."
             raise InvalidAttributeValue.of(self.name, reason)
@@ -61,12 +64,15 @@ class QueueAttribute(Option):
 
 
 class Tag(Option):
+    """Describes an option of CQS's own, which is set as a `cqs:` tag so that any SDK can set it."""
+
     def find(self, tags: Mapping[str, str]) -> Any:
-        """None if it is missing or invalid, as one can be that a strict or an older server stored."""
+        """Returns this tag's parsed value, or None if it is missing or invalid, as one can be that a strict or an older
+        server stored."""
         return self.kind.read(tags[self.name]) if self.name in tags else None
 
     def parse(self, tags: Mapping[str, str]) -> Any:
-        """None if it is missing. Raises InvalidParameterValue."""
+        """Returns this tag's parsed value, or None if it is missing. Raises InvalidParameterValue."""
         if (value := self.find(tags)) is None and self.name in tags:
             reason = self.kind.refusal.format(name=self.name) or f"{self.name} is {self.kind.allowed}."
             raise InvalidParameterValue.of(tags[self.name][: limits.TAG_VALUE_MAX], "TagValue", reason)
