@@ -17,7 +17,7 @@ WILDCARDS_MAX = 3
 
 
 class Part(Enum):
-    """The part of a scalar that an index compares."""
+    """Names the part of a scalar that an index compares."""
 
     WHOLE = 1
     PREFIX = 2
@@ -34,7 +34,7 @@ class Projection(NamedTuple):
     length: int = 0
 
     def apply(self, value: Scalar) -> Hashable:
-        """None if the scalar has no such part."""
+        """Returns the scalar's key, or None if the scalar has no such part."""
         if self.part is Part.WHOLE:
             return (value,) if value is None or isinstance(value, bool) else value  # True must not equal 1.
         if self.part is Part.NONE:
@@ -49,8 +49,8 @@ class Projection(NamedTuple):
 
 
 class Condition(NamedTuple):
-    """A scalar that passes `test` has `key` under `projection`; so an index finds the condition by that key. `points`
-    count towards SNS's limit on wildcards."""
+    """Tests one scalar of a message. A scalar that passes `test` has `key` under `projection`; so an index finds the
+    condition by that key. `points` count towards SNS's limit on wildcards."""
 
     test: Callable[[Scalar], bool]
     projection: Projection = Projection(Part.NONE)
@@ -67,7 +67,7 @@ Operators = Mapping[str, Callable[[object], Condition]]
 
 
 def parse(element: object, operators: Operators | None = None) -> Condition:
-    """By default with SNS's operators. Raises ValueError with the reason."""
+    """Parses one element of a policy's array, by default with SNS's operators. Raises ValueError with the reason."""
     operators = operators or OPERATORS
     if element is None or isinstance(element, str | int | float):
         return _compare(Projection(Part.WHOLE), element)
@@ -84,7 +84,8 @@ def parse(element: object, operators: Operators | None = None) -> Condition:
 
 
 def is_alternative(value: object) -> bool:
-    """Otherwise `$or` is a key like any other."""
+    """Returns whether the value can be a branch of `$or`: an object without operators. If one can't, `$or` is a key
+    like any other."""
     return isinstance(value, dict) and OPERATORS.keys().isdisjoint(value)
 
 
@@ -141,7 +142,7 @@ def _parse_cidr(operand: object) -> Condition:
 
 
 def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Condition:
-    """`*` is any text; a backslash escapes a star or a backslash."""
+    """Parses the operand of `wildcard`. `*` is any text; a backslash escapes a star or a backslash."""
     parts = [""]
     for token in re.findall(r"\\.?|\*|[^\\*]+", check_text("wildcard", operand), re.DOTALL):
         if token == "*":
@@ -186,7 +187,7 @@ _COMPARISONS = {"=": operator.eq, "<": operator.lt, "<=": operator.le, ">": oper
 def read_bounds(
     operand: object, number_max: float, adjust: Callable[[float], float]
 ) -> list[tuple[Callable[[float, float], bool], float]]:
-    """Of `numeric`: one comparison, or a lower and an upper bound."""
+    """Parses the operand of `numeric`: one comparison, or a lower and an upper bound."""
     if not isinstance(operand, list):
         raise ValueError("Value of numeric must be an array.")
     if not operand or not isinstance(operand[0], str):

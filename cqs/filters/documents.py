@@ -17,7 +17,7 @@ Scalar = str | int | float | bool | None
 
 
 def decode(text: str | bytes) -> object:
-    """Raises ValueError if it is no JSON, or nested too deeply."""
+    """Parses JSON of bounded depth. Raises ValueError if it is no JSON, or nested too deeply."""
     try:
         value: object = msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
@@ -32,7 +32,7 @@ def decode(text: str | bytes) -> object:
 
 
 def read_body(body: str) -> Document:
-    """Empty unless the body is a JSON object."""
+    """Returns a message's body as a document, which is empty unless the body is a JSON object."""
     try:
         value = decode(body)
     except ValueError:
@@ -41,7 +41,8 @@ def read_body(body: str) -> Document:
 
 
 def split_dots(members: Document) -> tuple[Document, dict[str, Document]]:
-    """The members that are no objects, and those that are. As on SNS, `{"a.b": 1}` stands for `{"a": {"b": 1}}`."""
+    """Returns the members that are no objects, and those that are. As on SNS, `{"a.b": 1}` stands for `{"a": {"b":
+    1}}`."""
     others: Document = {}
     objects: dict[str, Document] = {}
     for key, value in members.items():
@@ -56,7 +57,7 @@ def split_dots(members: Document) -> tuple[Document, dict[str, Document]]:
 
 
 def _nest_object(members: Document, depth: int) -> Document:
-    """Without dots in its keys, as deep as a policy can look."""
+    """Returns the object without dots in its keys, as deep as a policy can look."""
     if depth > DEPTH_MAX:
         return members
     others, objects = split_dots(members)
@@ -75,7 +76,7 @@ def _nest_array(elements: list[object], depth: int) -> list[object]:
 
 
 def read_attributes(attributes: Sequence[Attribute]) -> Document:
-    """Without binary attributes, which filters ignore."""
+    """Returns a message's attributes as a document, without binary attributes, which filters ignore."""
     return {one.name: _read_value(one) for one in attributes if not one.is_binary}
 
 
@@ -93,7 +94,7 @@ def _read_value(attribute: Attribute) -> object:
 
 
 def list_scalars(value: object, path: Sequence[str] = ()) -> Iterator[Scalar]:
-    """The scalars at this path below the value. An array stands for its elements, wherever it is."""
+    """Returns the scalars at this path below the value. An array stands for its elements, wherever it is."""
     if isinstance(value, list):
         for element in value:
             yield from list_scalars(element, path)

@@ -32,11 +32,11 @@ _Place = tuple[tuple[int, int], ...]
 
 
 class TooComplex(Exception):
-    """It is not known whether the event matches."""
+    """Raised when a rule takes more than STEPS_MAX steps, so it is not known whether the event matches."""
 
 
 class _Object(dict[str, Any]):
-    """`pairs` has each value of a key that is written twice."""
+    """Holds a JSON object. `pairs` has each value of a key that is written twice."""
 
     __slots__ = ("pairs",)
 
@@ -46,19 +46,21 @@ class _Object(dict[str, Any]):
 
 
 def decode(text: str) -> object:
-    """Raises ValueError if it is no JSON, or RecursionError."""
+    """Parses JSON, and keeps every value of a repeated key. Raises ValueError if it is no JSON, or RecursionError."""
     return json.loads(text, object_pairs_hook=_Object, parse_int=lambda one: int(one) if len(one) < 300 else float(one))
 
 
 def parse(text: str) -> list[Rule]:
-    """`{}` matches everything. Raises ValueError with the reason."""
+    """Parses a pattern into rules, of which an event must match one. `{}` matches everything. Raises ValueError with
+    the reason."""
     if not isinstance(checked := documents.decode(text), dict):
         raise ValueError("a pattern must be a JSON object")
     return _extend([{}], decode(text), "") if checked else [{}]
 
 
 def _extend(rules: list[Rule], members: Any, prefix: str) -> list[Rule]:
-    """A field's later conditions replace its earlier ones."""
+    """Returns the rules with the conditions of this object added. A field's later conditions replace its earlier
+    ones."""
     if not members:
         raise ValueError("Empty objects are not allowed")
     for key, value in members.pairs:
@@ -88,7 +90,8 @@ def _parse_condition(element: object) -> Condition:
 
 
 def _parse_any_case(operand: object, part: str = "") -> Condition:
-    """Each character may be in either case, also one that then becomes two. `part` is "prefix" or "suffix"."""
+    """Parses the operand of `equals-ignore-case`. Each character may be in either case, also one that then becomes two.
+    `part` is "prefix" or "suffix"."""
     text = conditions.check_text("equals-ignore-case", operand)
     step = -1 if part == "suffix" else 1
     choices = ("|".join(re.escape(one[::step]) for one in {char, char.lower(), char.upper()}) for char in text[::step])
@@ -127,13 +130,13 @@ _OPERATORS: conditions.Operators = {
 
 @dataclass(slots=True)
 class _Field:
-    """The scalars of one name: those that are here, and those in the elements of arrays."""
+    """Holds the scalars of one name: those that are here, and those in the elements of arrays."""
 
     scalars: list[Scalar] = field(default_factory=list)
     arrays: dict[int, dict[int, _Field]] = field(default_factory=dict)
 
     def find(self, chosen: Mapping[int, int], place: _Place = ()) -> Iterator[tuple[Scalar, _Place]]:
-        """Of an array in `chosen`, only those in its chosen element."""
+        """Yields the scalars with their places. Of an array in `chosen`, only those in its chosen element."""
         for scalar in self.scalars:
             yield scalar, place
         for array, elements in self.arrays.items():
@@ -143,7 +146,7 @@ class _Field:
 
 
 class Event:
-    """The fields of a JSON object that some rules name. Raises RecursionError."""
+    """Holds the fields of a JSON object that some rules name. Raises RecursionError."""
 
     def __init__(self, members: Mapping[str, object], rules: Sequence[Rule]) -> None:
         self._fields = {name: _Field() for rule in rules for name in rule}
@@ -168,8 +171,9 @@ class Event:
             here.scalars.append(value)
 
     def matches(self, rule: Rule) -> bool:
-        """Raises TooComplex or RecursionError. Like AWS, it takes the fields in the order of their names, so a field
-        must be absent from all elements of an array unless an earlier field has chosen one."""
+        """Returns whether the event satisfies the rule. Raises TooComplex or RecursionError. Like AWS, it takes the
+        fields in the order of their names, so a field must be absent from all elements of an array unless an earlier
+        field has chosen one."""
         names, steps = sorted(rule), 0
         choices: set[frozenset[tuple[int, int]]] = {frozenset()}
         for at, name in enumerate(names):

@@ -19,7 +19,7 @@ _Term = tuple[_Path, Projection, Hashable]
 
 
 class PatternIndex:
-    """Of patterns by number. Immutable."""
+    """Finds which of some numbered patterns match a document. It is immutable."""
 
     def __init__(self, patterns: Mapping[int, Pattern]) -> None:
         self._patterns = patterns
@@ -41,7 +41,7 @@ class PatternIndex:
         return len(self._patterns)
 
     def find(self, document: Document) -> list[int]:
-        """The numbers of the matching patterns, in no order. As on SNS, an empty document matches none."""
+        """Returns the numbers of the matching patterns, in no order. As on SNS, an empty document matches none."""
         if not document:
             return []
         candidates = set(self._unfiled)
@@ -62,7 +62,7 @@ def _list_terms(pattern: Pattern, path: _Path) -> Iterator[_Term]:
 
 
 def _choose_terms(pattern: Pattern, path: _Path, shares: Mapping[_Term, int]) -> list[_Term] | None:
-    """The rarest terms of which every matching document has one; None if there are none."""
+    """Returns the rarest terms of which every matching document has one; None if there are none."""
     choices: list[list[_Term] | None] = [
         [((*path, name), one.projection, one.key) for one in leaf]
         for name, leaf in pattern.leaves.items()

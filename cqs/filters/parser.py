@@ -24,7 +24,7 @@ REASON_MAX = 200
 
 
 def parse(text: str, is_for_body: bool) -> Pattern | None:
-    """None for `{}`, which is no policy. Raises InvalidParameter."""
+    """Returns the pattern of a filter policy, or None for `{}`, which is no policy. Raises InvalidParameter."""
     return _parse_and_weigh(text, is_for_body)[0]
 
 
@@ -50,7 +50,7 @@ def _parse_and_weigh(text: str, is_for_body: bool) -> tuple[Pattern | None, int]
 
 
 def _parse_object(members: documents.Document, depth: int = 1, *, is_dotted: bool = False) -> Pattern:
-    """`is_dotted`: a dot in a key means nesting."""
+    """Parses one object of a policy. With `is_dotted`, a dot in a key means nesting."""
     if not members:
         raise ValueError("Empty objects are not allowed")
     if depth > documents.DEPTH_MAX:
@@ -88,7 +88,7 @@ def _count_keys(pattern: Pattern) -> int:
 
 
 def _count_combinations(pattern: Pattern, depth: int = 1) -> int:
-    """The product, over the leaves, of length and depth; alternatives add up."""
+    """Returns the product, over the leaves, of length and depth; alternatives add up."""
     return (
         math.prod(len(leaf) * depth for leaf in pattern.leaves.values())
         * math.prod(_count_combinations(child, depth + 1) for child in pattern.children.values())
@@ -97,7 +97,8 @@ def _count_combinations(pattern: Pattern, depth: int = 1) -> int:
 
 
 def _count_points(pattern: Pattern) -> int:
-    """Of a leaf: the points of its wildcards and exclusions, times their number."""
+    """Counts a pattern's points towards SNS's limit on wildcards. A leaf has the points of its wildcards and
+    exclusions, times their number."""
     leaves = ([one.points for one in leaf if one.points] for leaf in pattern.leaves.values())
     below = (*pattern.children.values(), *pattern.alternatives)
     return sum(sum(points) * len(points) for points in leaves) + sum(map(_count_points, below))

@@ -16,12 +16,15 @@ from cqs.filters.documents import list_scalars
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Pattern:
+    """Matches a JSON object against one object of a filter policy."""
+
     leaves: Mapping[str, Sequence[Condition]]
     children: Mapping[str, Pattern]
     alternatives: Sequence[Pattern]
 
     def matches(self, value: object) -> bool:
-        """What is no object, and no array with one, counts as an empty object."""
+        """Returns whether the value satisfies all leaves, all children, and one alternative if there are any. What is
+        no object, and no array with one, counts as an empty object."""
         if isinstance(value, list):
             return any(map(self.matches, [one for one in value if one and isinstance(one, dict | list)] or [{}]))
         members = value if isinstance(value, dict) else {}
