@@ -4,7 +4,7 @@ import sys
 
 
 def main() -> None:
-    """The console script."""
+    """Runs the `cqs` command; the console script calls it."""
     if sys.platform == "win32":
         sys.exit("cqs: Windows is not supported natively; run CQS in WSL or Docker")
     try:

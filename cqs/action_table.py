@@ -14,6 +14,8 @@ from cqs.identity import Role
 
 
 class Action(msgspec.Struct, frozen=True):
+    """Describes how one API action is authorized, admitted, routed and retried."""
+
     name: str
     permissions: tuple[str, ...]
     """What a policy must admit; `own` is the action's name. With only another action's name, it is a form of that
@@ -54,12 +56,12 @@ class Action(msgspec.Struct, frozen=True):
 
     @property
     def permission(self) -> str:
-        """The name under which it is allowed or refused."""
+        """Returns the name under which it is allowed or refused."""
         return self.permissions[0] if len(self.permissions) == 1 else self.name
 
 
 def parse_table(text: str) -> dict[str, Action]:
-    """The rows below the heading, by name. Raises ValueError."""
+    """Returns the rows below the heading, by name. Raises ValueError."""
     actions: dict[str, Action] = {}
     for line in text.strip().splitlines()[1:]:
         try:
@@ -180,12 +182,13 @@ _RANKS = {Role.READ_ONLY: 0, Role.OPERATOR: 1, Role.ADMINISTRATOR: 2}
 
 
 def is_in_role(role: Role, action: str) -> bool:
+    """Returns whether the role ranks at least as high as the one that the action needs."""
     return _RANKS[role] >= _RANKS[ACTIONS[action].role]
 
 
 def list_needed(action: str, service: str = "") -> tuple[str, ...]:
-    """What a user's policy must allow on the action's main resource; nothing = no policy can allow it. `service` tells
-    apart the actions that SQS and SNS both have."""
+    """Returns what a user's policy must allow on the action's main resource, or nothing if no policy can allow it.
+    `service` tells apart the actions that SQS and SNS both have."""
     row = ACTIONS[action]
     if action in EXTENSIONS:
         names, service = row.user_policy.split("+"), ""

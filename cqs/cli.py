@@ -116,7 +116,7 @@ def cli() -> None:
 
 def main() -> None:
     """Runs the command and exits. Raises KeyboardInterrupt for a Ctrl-C before the command begins or after its end."""
-    _have_standard_streams()
+    _ensure_standard_streams()
     try:
         sys.exit(cli.main(prog_name="cqs", standalone_mode=False) or 0)
     except click.ClickException as error:
@@ -134,7 +134,7 @@ def main() -> None:
         _fail(f"{error.filename or 'output'}: {error.strerror}", 1)
 
 
-def _have_standard_streams() -> None:
+def _ensure_standard_streams() -> None:
     """Opens missing standard streams on /dev/null. Otherwise files opened later would get their descriptors."""
     for number, name in enumerate(("stdin", "stdout", "stderr")):
         try:

@@ -9,18 +9,20 @@ from typing import Protocol
 
 
 class Clock(Protocol):
+    """Tells the time and sleeps, in real time or in a simulation."""
+
     def now_ms(self) -> int:
-        """Wall-clock milliseconds since the epoch. May jump in either direction."""
+        """Returns wall-clock milliseconds since the epoch. May jump in either direction."""
 
     def monotonic_s(self) -> float:
-        """Seconds since an arbitrary moment, for measuring durations. Never goes back."""
+        """Returns seconds since an arbitrary moment, for measuring durations. Never goes back."""
 
     async def sleep(self, duration_s: float) -> None:
         """Lets other tasks run for this long."""
 
 
 class SystemClock:
-    """The machine's clock."""
+    """Reads the machine's clock."""
 
     __slots__ = ()
 
@@ -35,8 +37,8 @@ class SystemClock:
 
 
 class RemoteClock(SystemClock):
-    """Another machine's clock. It runs with the monotonic clock between two readings, and before the first it shows
-    this machine's time."""
+    """Follows another machine's clock. It runs with the monotonic clock between two readings, and before the first it
+    shows this machine's time."""
 
     __slots__ = ("_offset_ms",)
 
@@ -47,5 +49,6 @@ class RemoteClock(SystemClock):
         return time.monotonic_ns() // 1_000_000 + self._offset_ms
 
     def adjust(self, read_ms: int, asked_ms: int, answered_ms: int) -> None:
-        """It showed `read_ms` between these two times of `now_ms`. Moves as little as that allows."""
+        """Corrects this clock as little as possible, given that the other machine showed `read_ms` at some time between
+        `asked_ms` and `answered_ms`, which are values of `now_ms`."""
         self._offset_ms += max(0, read_ms - answered_ms) + min(0, read_ms - asked_ms)

@@ -16,14 +16,15 @@ _new_md5 = hashlib.md5(usedforsecurity=False).copy
 
 
 def raw_of_body(body: str) -> bytes:
-    """The 16 bytes of the body's digest."""
+    """Returns the 16 bytes of the body's digest."""
     digest = _new_md5()
     digest.update(body.encode())
     return digest.digest()
 
 
 def begin(text: str) -> Callable[[str], bytes]:
-    """For bodies with a common beginning: returns the function from the rest of one to its digest."""
+    """Hashes the common beginning of several bodies once, and returns a function from the rest of a body to its
+    digest."""
     begun = _new_md5()
     begun.update(text.encode())
 
@@ -36,12 +37,12 @@ def begin(text: str) -> Callable[[str], bytes]:
 
 
 def of_body(message: Message) -> str:
-    """Hex digest of a message's body."""
+    """Returns the hex digest of a message's body."""
     return (message.md5 or raw_of_body(message.body)).hex()
 
 
 def of_attributes(attributes: Iterable[Attribute]) -> str:
-    """Hex digest, or "" if there are no attributes (SQS omits the member then)."""
+    """Returns the hex digest of the attributes, or "" if there are none (SQS omits the member then)."""
     digest = _new_md5()
     empty = True
     for attribute in sorted(attributes, key=lambda a: a.name):

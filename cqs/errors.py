@@ -34,8 +34,8 @@ from typing import Self
 
 
 class CqsError(Exception):
-    """Root of the tree. `str(error)` may be shown to the user who caused it. Picklable, whatever its constructor takes,
-    because the store's writer may be another process."""
+    """Serves as the base of all errors that CQS raises on purpose. `str(error)` may be shown to the user who caused it.
+    Picklable, whatever its constructor takes, because the store's writer may be another process."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return _again, (type(self), self.args, self.__dict__)
@@ -48,8 +48,8 @@ def _again(kind: type[CqsError], args: tuple[object, ...], members: dict[str, ob
 
 
 class SqsError(CqsError):
-    """An error that is sent to the client. Its `text` is AWS's, which clients compare. What CQS has to add is the
-    `hint`, which is sent beside it. `str(error)` has both, and is for people."""
+    """Raised to answer the client with an error of the API. Its `text` is AWS's, which clients compare. What CQS has to
+    add is the `hint`, which is sent beside it. `str(error)` has both, and is for people."""
 
     hint = ""
 
@@ -73,7 +73,8 @@ def join_hint(text: str, hint: str) -> str:
 
 
 class UnreadableText(CqsError):
-    """Text that a user brought is neither UTF-8 nor UTF-16. `line` is the first that can't be read, counted from 1."""
+    """Raised when text that a user brought is neither UTF-8 nor UTF-16. `line` is the first that can't be read, counted
+    from 1."""
 
     def __init__(self, name: str, line: int, reason: str, advice: str = "Save it as UTF-8") -> None:
         super().__init__(f"{name}, line {line}: {reason}. {advice}.")
@@ -81,19 +82,19 @@ class UnreadableText(CqsError):
 
 
 class CacheUnavailable(CqsError):
-    """The cache did not answer, or not validly. The call may or may not have had an effect."""
+    """Raised when the cache did not answer, or not validly. The call may or may not have had an effect."""
 
 
 class StoreUnavailable(CqsError):
-    """The store refused or can't be reached; nothing was written."""
+    """Raised when the store refused or can't be reached; nothing was written."""
 
 
 class StoreBehind(StoreUnavailable):
-    """Too much of the queue's work is waiting for the store, so this request was not sent."""
+    """Raised when too much of the queue's work is waiting for the store, so this request was not sent."""
 
 
 class DataInUse(StoreUnavailable):
-    """Another process uses the data directory. `owner` is its pid, as text."""
+    """Raised when another process uses the data directory. `owner` is its pid, as text."""
 
     def __init__(self, path: str, owner: str) -> None:
         super().__init__(
@@ -105,38 +106,44 @@ class DataInUse(StoreUnavailable):
 
 
 class OutcomeUnknown(CqsError):
-    """The write may or may not have happened; retrying it with the same address is safe."""
+    """Raised when the write may or may not have happened; retrying it with the same address is safe."""
 
 
 class CannotStart(CqsError):
-    """The machine prevents the server from starting. The text says why and what to do."""
+    """Raised when the machine prevents the server from starting. The text says why and what to do."""
 
 
 class IdentityError(CqsError):
-    """A change to accounts, users or access keys that is not possible. The text says why."""
+    """Raised for a change to accounts, users or access keys that is not possible. The text says why."""
 
 
 class NoSuchIdentity(IdentityError):
-    """No user or access key has this name."""
+    """Raised when no user or access key has this name."""
 
 
 class ConfigError(CqsError):
-    """A setting can't be used. The text names the setting, its origin, and what would be right."""
+    """Raised when a setting can't be used. The text names the setting, its origin, and what would be right."""
 
 
 class QueueDoesNotExist(SqsError):
+    """Raised when a queue is missing, or is hidden from the caller."""
+
     def __init__(self, text: str = "The specified queue does not exist.", *, is_hidden: bool = False) -> None:
-        """`is_hidden`: it does exist, but the caller may not know."""
+        """`is_hidden` means that the queue does exist, but the caller may not know that."""
         super().__init__(text)
         self.is_hidden = is_hidden
 
 
 class QueueNameExists(SqsError):
+    """Raised when CreateQueue names an existing queue whose attributes differ."""
+
     def __init__(self, attribute: str) -> None:
         super().__init__(f"A queue already exists with the same name and a different value for attribute {attribute}")
 
 
 class QueueDeletedRecently(SqsError):
+    """Raised when a queue is created within 60 seconds of the deletion of one with its name."""
+
     def __init__(self) -> None:
         super().__init__(
             "You must wait 60 seconds after deleting a queue before you can create another with the same name."
@@ -144,6 +151,8 @@ class QueueDeletedRecently(SqsError):
 
 
 class PurgeQueueInProgress(SqsError):
+    """Raised when a queue is purged again within 60 seconds."""
+
     hint = "The server's setting purge_wait = false allows more."
 
     def __init__(self, queue: str) -> None:
@@ -151,20 +160,26 @@ class PurgeQueueInProgress(SqsError):
 
 
 class OverLimit(SqsError):
-    pass
+    """Raised when a call would exceed a quota, such as the size of a policy."""
 
 
 class MessageNotInflight(SqsError):
+    """Stands for SQS's error about a message that no receive holds. The server never raises it."""
+
     def __init__(self) -> None:
         super().__init__("The specified message is not in flight.")
 
 
 class ReceiptHandleIsInvalid(SqsError):
+    """Raised for a receipt handle that was not issued for this queue."""
+
     def __init__(self, handle: str) -> None:
         super().__init__(f'The input receipt handle "{handle}" is not a valid receipt handle.')
 
 
 class InvalidMessageContents(SqsError):
+    """Raised when a message has characters that XML 1.0 does not allow."""
+
     def __init__(
         self,
         text: str = "Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | "
@@ -174,31 +189,37 @@ class InvalidMessageContents(SqsError):
 
 
 class InvalidAttributeName(SqsError):
+    """Raised for a queue attribute that does not exist or can't be set."""
+
     @classmethod
     def unknown(cls, name: str) -> InvalidAttributeName:
         return cls(f"Unknown Attribute {name}.")
 
 
 class InvalidAttributeValue(SqsError):
+    """Raised when a queue attribute is malformed, out of range, or does not fit the queue."""
+
     @classmethod
     def of(cls, name: str, reason: str) -> InvalidAttributeValue:
         return cls(f"Invalid value for the parameter {name}.").hinted(f"Reason: {reason}")
 
     @classmethod
     def with_reason(cls, name: str, reason: str) -> InvalidAttributeValue:
-        """For the few reasons that AWS tells."""
+        """Builds the error with the reason in its text, for the few reasons that AWS tells."""
         return cls(f"Invalid value for the parameter {name}. Reason: {reason}")
 
 
 class InvalidParameterValue(SqsError):
+    """Raised for bad input that has no more specific error in SQS."""
+
     @classmethod
     def of(cls, value: object, parameter: str, reason: str) -> InvalidParameterValue:
         return cls(f"Value {value} for parameter {parameter} is invalid. Reason: {reason}")
 
 
 class ReceiptHandleExpired(InvalidParameterValue):
-    """A genuine handle whose lease is over. A batch entry reports it as ReceiptHandleIsInvalid, with only the
-    `reason`."""
+    """Raised for a genuine handle whose lease is over. A batch entry reports it as ReceiptHandleIsInvalid, with only
+    the `reason`."""
 
     def __init__(self, handle: str, reason: str = "The receipt handle has expired") -> None:
         super().__init__(f"Value {handle} for parameter ReceiptHandle is invalid. Reason: {reason}.")
@@ -206,6 +227,8 @@ class ReceiptHandleExpired(InvalidParameterValue):
 
 
 class MissingParameter(SqsError):
+    """Raised when a request lacks a required member, which `parameter` names."""
+
     parameter = ""
 
     @classmethod
@@ -216,21 +239,29 @@ class MissingParameter(SqsError):
 
 
 class EmptyBatchRequest(SqsError):
+    """Raised when a batch has no entries."""
+
     def __init__(self, entry: str) -> None:
         super().__init__(f"There should be at least one {entry} in the request.")
 
 
 class TooManyEntriesInBatchRequest(SqsError):
+    """Raised when a batch has more than ten entries."""
+
     def __init__(self, count: int) -> None:
         super().__init__(f"Maximum number of entries per request are 10. You have sent {count}.")
 
 
 class BatchEntryIdsNotDistinct(SqsError):
+    """Raised when two entries of a batch have the same id."""
+
     def __init__(self, entry_id: str) -> None:
         super().__init__(f"Id {entry_id} repeated.")
 
 
 class InvalidBatchEntryId(SqsError):
+    """Raised when the id of a batch entry is not 1 to 80 letters, digits, hyphens and underscores."""
+
     def __init__(self, entry_id: str = "") -> None:
         super().__init__(
             "A batch entry id can only contain alphanumeric characters, hyphens and underscores. "
@@ -240,20 +271,22 @@ class InvalidBatchEntryId(SqsError):
 
 
 class BatchRequestTooLong(SqsError):
+    """Raised when the messages of a batch together exceed the size limit."""
+
     def __init__(self, size: int, size_max: int) -> None:
         super().__init__(f"Batch requests cannot be longer than {size_max} bytes. You have sent {size} bytes.")
 
 
 class UnsupportedOperation(SqsError):
-    pass
+    """Raised when a well-formed call can't be served here, for example while an older node is running."""
 
 
 class ResourceNotFound(SqsError):
-    pass
+    """Raised when something that a call names, such as a move task or a user, does not exist."""
 
 
 class InvalidParameter(SqsError):
-    """SNS's error for nearly all bad input."""
+    """Raised for nearly all bad input to an action of SNS."""
 
     def __init__(self, reason: str, hint: str = "") -> None:
         super().__init__(f"Invalid parameter: {reason}")
@@ -261,13 +294,15 @@ class InvalidParameter(SqsError):
 
 
 class InvalidTopicName(InvalidParameter):
+    """Raised when a topic's name is malformed, or its suffix does not fit its type."""
+
     def __init__(self) -> None:
         rule = "a name has 1 to 256 letters, digits, - and _, and ends in .fifo if, and only if, the topic is FIFO"
         super().__init__("Topic Name", rule)
 
 
 class InvalidSnsAttributeName(InvalidParameter):
-    """The topic or subscription has no such attribute, or it can't be set now."""
+    """Raised when the topic or subscription has no such attribute, or it can't be set now."""
 
     def __init__(self, name: str, rule: str) -> None:
         super().__init__("AttributeName", rule)
@@ -275,26 +310,32 @@ class InvalidSnsAttributeName(InvalidParameter):
 
 
 class NotFound(SqsError):
+    """Raised when an action of SNS names a topic or subscription that does not exist."""
+
     def __init__(self, what: str = "Topic") -> None:
         super().__init__(f"{what} does not exist")
 
 
 class SubscriptionLimitExceeded(SqsError):
+    """Raised when a topic has no room for another subscription."""
+
     def __init__(self, count_max: int) -> None:
         super().__init__(f"Subscription limit exceeded: this topic can have {count_max} subscriptions.")
 
 
 class TagLimitExceeded(SqsError):
+    """Raised when a topic would have more tags than SNS allows."""
+
     def __init__(self) -> None:
         super().__init__("Could not complete request: tag quota of per resource exceeded")
 
 
 class AccessDenied(SqsError):
-    pass
+    """Raised when the caller's role, its account or a policy forbids the call."""
 
 
 class RequestThrottled(SqsError):
-    """Too many requests. `retry_after_s`: when to retry."""
+    """Raised when there are too many requests. The client should retry after `retry_after_s`."""
 
     def __init__(self, text: str = "Rate exceeded", retry_after_s: int = 1) -> None:
         super().__init__(text)
@@ -302,18 +343,22 @@ class RequestThrottled(SqsError):
 
 
 class Overloaded(RequestThrottled):
+    """Raised when a call is shed under load, before it has had any effect."""
+
     def __init__(self, text: str = "The server is overloaded, and this call had no effect. Try again.") -> None:
         super().__init__(text)
 
 
 class InvalidClientTokenId(SqsError):
-    """The access key is unknown or disabled, or the session token was not issued by this server."""
+    """Raised when the access key is unknown or disabled, or the session token was not issued by this server."""
 
     def __init__(self, text: str = "The security token included in the request is invalid.") -> None:
         super().__init__(text)
 
 
 class SignatureDoesNotMatch(SqsError):
+    """Raised when a signature is wrong, or was made for another scope or time."""
+
     def __init__(
         self,
         text: str = "The request signature we calculated does not match the signature you provided. Check your AWS "
@@ -323,34 +368,39 @@ class SignatureDoesNotMatch(SqsError):
 
 
 class RequestExpired(SqsError):
-    """A presigned URL is older than it allows."""
+    """Raised when a presigned URL is older than it allows."""
 
 
 class IncompleteSignature(SqsError):
-    """The signature is incomplete or malformed."""
+    """Raised when the signature is incomplete or malformed."""
 
 
 class MissingAuthenticationToken(SqsError):
+    """Raised when a request that needs a signature has none."""
+
     def __init__(self, text: str = "Request is missing Authentication Token") -> None:
         super().__init__(text)
 
 
 class ServiceUnavailable(SqsError):
+    """Raised to answer with 503: the call may or may not have had its effect, and the client should retry."""
+
     def __init__(self, text: str = "The service can't do this now and has not confirmed it. Try again.") -> None:
         super().__init__(text)
 
 
 class NotServing(ServiceUnavailable):
-    """The call was refused before it was looked at."""
+    """Raised when this server does not serve now, as on a standby. The call has had no effect."""
 
 
 class Deposed(ServiceUnavailable):
-    """This server has ceased to serve during the call. The step that raised it has done nothing."""
+    """Raised when this server has ceased to serve during the call. The step that raised it has done nothing."""
 
 
 @contextmanager
 def after_a_write(what: str) -> Iterator[None]:
-    """Something has already been written, so failures inside are never reported as "nothing was written"."""
+    """Turns StoreUnavailable into OutcomeUnknown within the block. Use it once something has been written, since
+    StoreUnavailable promises that nothing was."""
     try:
         yield
     except StoreUnavailable as error:

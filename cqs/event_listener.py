@@ -14,66 +14,72 @@ from cqs.topic import Copy, Published, Topic
 
 
 class EventListener(Protocol):
-    """Is told every step of every message, after it happened. It may keep the arguments, which nobody modifies."""
+    """Observes every step of every message, after it has happened. It may keep the arguments, which nobody modifies."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        """Messages of one call: they have one sender and one time."""
+        """Reports the messages that one call has stored. They have one sender and one time."""
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """A send was answered with the first message that had its deduplication id."""
+        """Reports that a send was answered with the first message that had its deduplication id."""
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """A send or a delete of these failed with OutcomeUnknown: it is unknown whether they are in the store."""
+        """Reports that a send or a delete of these failed with OutcomeUnknown: it is unknown whether they are in the
+        store."""
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
-        """Messages of one take: of one call, or on a standard queue of one receiver's concurrent calls. `message` is
-        always set."""
+        """Reports messages that were received together: by one call, or on a standard queue by one receiver's
+        concurrent calls. `message` is always set."""
 
-    def received_nothing(self, queue: Queue) -> None: ...
+    def received_nothing(self, queue: Queue) -> None:
+        """Reports a receive that returned no message."""
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        """A receive's response reached nobody. Those with `is_pop` are deleted all the same."""
+        """Reports that a receive's response reached nobody. Those with `is_pop` are deleted all the same."""
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        """`begun_ms`: the earliest time at which they may have been gone, where order depends on it (FIFO); 0 = now."""
+        """Reports deleted messages. Where order depends on it (FIFO), `begun_ms` is the earliest time at which they may
+        have been gone; 0 means now."""
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        """By the receive in the receipt. If it is unknown whether the change was written, `until_ms` is the earliest
-        possible."""
+        """Reports that the holder of the receipt has changed how long its message is hidden. If it is unknown whether
+        the change was written, `until_ms` is the earliest possible."""
 
     def revealed(self, queue: Queue, count: int) -> None:
-        """Visibility timeouts ended or delays came due."""
+        """Reports that visibility timeouts ended or delays came due."""
 
-    def expired(self, queue: Queue, addresses: Sequence[int]) -> None: ...
+    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Reports messages that have outlived the queue's retention period."""
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        """Old address and new message, moved by redrive to a dead-letter queue or by a move task."""
+        """Reports messages that a redrive policy or a move task has moved, each as its old address and the new
+        message."""
 
     def purged(self, queue: Queue) -> None:
-        """The messages of earlier generations of the queue are gone."""
+        """Reports that the messages of earlier generations of the queue are gone."""
 
     def queue_deleted(self, queue: Queue) -> None:
-        """The queue and its messages are gone."""
+        """Reports that the queue and its messages are gone."""
 
     def queue_doubtful(self, queue: Queue) -> None:
-        """A purge or deletion failed with OutcomeUnknown: it is unknown whether the messages of this generation of the
-        queue, and of earlier ones, are gone."""
+        """Reports that a purge or deletion failed with OutcomeUnknown: it is unknown whether the messages of this
+        generation of the queue, and of earlier ones, are gone."""
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
-        """Messages of one call, after every copy was reported as sent."""
+        """Reports the messages of one publish call, after every copy was reported as sent."""
 
     def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
-        """What became of one attempt to post a copy to its webhook."""
+        """Reports what became of one attempt to post a copy to its webhook."""
 
 
 class ConsumerListener(Protocol):
-    """Is told each call of a client that receives, deletes or changes messages (`cqs.events.ConsumerCalls`)."""
+    """Observes each call of a client that receives, deletes or changes messages (`cqs.events.ConsumerCalls`)."""
 
     def count(
         self, queue: Queue, action: str, size: int, wait_ms: int = 0, took_ms: int = 0, is_empty: bool = False
-    ) -> None: ...
+    ) -> None:
+        """Counts one call. `size` is its number of entries, or the most messages that a receive asked for."""
 
 
 class NullListener:
@@ -131,8 +137,8 @@ class NullListener:
 
 
 class CompositeListener:
-    """An `EventListener` that forwards to several others, in order. The methods of the three frequent events are looked
-    up once: a look-up that meets another class each time is slow."""
+    """Forwards each event to several listeners, in order. The methods of the three frequent events are looked up once:
+    a look-up that meets another class each time is slow."""
 
     def __init__(self, *listeners: EventListener) -> None:
         self._all = listeners

@@ -42,7 +42,7 @@ MESSAGE_ACTIONS = (
 
 
 class Definition(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The settings of the queue `account/name`, as far as they differ from the defaults."""
+    """Holds the settings of the queue `account/name`, as far as they differ from the defaults."""
 
     queue: str
     attributes: dict[str, str] = {}
@@ -51,7 +51,7 @@ class Definition(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class CallCounts(msgspec.Struct, frozen=True):
-    """A server's calls of one action since its last such record. `buckets`: how many took up to so many ms."""
+    """Counts a server's calls of one action since its last such record. `buckets`: how many took up to so many ms."""
 
     action: str
     failed: int
@@ -59,8 +59,8 @@ class CallCounts(msgspec.Struct, frozen=True):
 
 
 class ConsumerCalls(msgspec.Struct, frozen=True):
-    """Equal calls that received, deleted or changed messages of the queue `account/name`. `size` is the number of
-    entries, or the most messages that a receive asked for. `counts`: so many ms after `from_ms`, so many began."""
+    """Counts equal calls that received, deleted or changed messages of the queue `account/name`. `size` is the number
+    of entries, or the most messages that a receive asked for. `counts`: so many ms after `from_ms`, so many began."""
 
     queue: str
     action: str
@@ -72,7 +72,7 @@ class ConsumerCalls(msgspec.Struct, frozen=True):
 
 
 class EventName(StrEnum):
-    """The kind of event."""
+    """Names the kinds of event, as the journal spells them."""
 
     SENT = "sent"
     DEDUPLICATED = "deduplicated"
@@ -102,7 +102,7 @@ class EventName(StrEnum):
 
 
 class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=True):
-    """The fields that a line of text has once."""
+    """Holds the fields that a line of text has once."""
 
     v: int
     node: str
@@ -125,7 +125,8 @@ class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=Tr
 
 
 class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
-    """One event. Times in ms since the epoch, by the node's clock unless stated otherwise."""
+    """Describes one event of the journal. Times are in ms since the epoch, by the node's clock unless stated
+    otherwise."""
 
     number: int
     at_ms: int
@@ -216,12 +217,13 @@ COLUMNS = tuple(field.name for field in msgspec.structs.fields(Line) if field.na
 
 
 def address_text(key: int, tail: int) -> str:
-    """The text form, as used in lines, of an address that a store keeps as these two numbers."""
+    """Returns the text form, as used in lines, of an address that a store keeps as these two numbers."""
     return text_of(pack(key, tail))
 
 
 def __getattr__(name: str) -> object:
-    """`Witness` and `NullWitness` are released names of `cqs.event_listener`'s classes, loaded only on demand."""
+    """Resolves names that have moved. `Witness` and `NullWitness` are released names of `cqs.event_listener`'s classes,
+    loaded only on demand."""
     renamed = {"Witness": "EventListener", "NullWitness": "NullListener"}
     if name not in renamed:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -16,7 +16,7 @@ _CHARACTER_BYTES_MAX = 4
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """A member that is not known is empty or 0."""
+    """Describes why a job failed for good. A member that is not known is empty or 0."""
 
     reason: str = ""
     attempt: int = 0
@@ -39,7 +39,8 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 def parse_failure(texts: Mapping[str, str]) -> Failure:
-    """From the values of attributes by name. Any sender may have written them, so the result is trimmed."""
+    """Builds a failure from the values of a message's attributes, given by name. Any sender may have written them, so
+    the result is trimmed."""
     attempt = texts.get(ATTEMPT, "")
     number = int(attempt) if attempt.isdecimal() and len(attempt) <= LENGTHS_MAX[ATTEMPT] else 0
     return Failure(texts.get(REASON, ""), number, texts.get(TRACEBACK, "")).trim()
@@ -54,6 +55,6 @@ def remove_failure(attributes: Iterable[Attribute]) -> tuple[Attribute, ...]:
 
 
 def is_added(attribute: Attribute) -> bool:
-    """Whether `Failure.attach` may have added it."""
+    """Returns whether `Failure.attach` may have added it."""
     length_max = LENGTHS_MAX.get(attribute.name)
     return length_max is not None and len(attribute.value) <= length_max * _CHARACTER_BYTES_MAX

@@ -55,8 +55,8 @@ Span = tuple[int, int]
 
 
 class Redelivery(NamedTuple):
-    """A delivery that broke a rule, unless a fault allows it. It came while an earlier receive hid the message or
-    held its FIFO group, or after the message's delete."""
+    """Describes a delivery that broke a rule, unless a fault allows it. It came while an earlier receive hid the
+    message or held its FIFO group, or after the message's delete."""
 
     uid: int
     shard: int
@@ -72,7 +72,7 @@ class Redelivery(NamedTuple):
 
 
 class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Something that went wrong from one time until another, as servers saw it."""
+    """Describes something that went wrong from one time until another, as servers saw it."""
 
     kind: str
     subject: str = ""
@@ -95,7 +95,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return phrase.format(subject) if phrase else f"a fault of the unknown kind {self.kind}"
 
     def allows(self, delivery: Redelivery, skew_ms: int = 0) -> bool:
-        """Whether the guarantees name this fault for such a delivery, on its queue and at its time."""
+        """Returns whether the guarantees name this fault for such a delivery, on its queue and at its time."""
         if delivery.at_ms + skew_ms < self.from_ms or not self._concerns(delivery):
             return False
         if self.kind in _OF_HOMES and self._may_be_unreplicated(delivery, skew_ms):
@@ -117,8 +117,9 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return self.shards[at : at + 1] == (uid,)
 
     def _may_be_unstored(self, delivery: Redelivery, skew_ms: int) -> bool:
-        """Only a standard receive from a cache is answered before its lease is stored. Other leases are lost only in a
-        race, or to a clock that is ahead."""
+        """Returns whether the store may have lacked the lease that this delivery ignored. Only a standard receive from
+        a cache is answered before its lease is stored. Other leases are lost only in a race, or to a clock that is
+        ahead."""
         event, leased_ms = delivery.previous_event, delivery.previous_ms
         is_skewed = event == EventName.HIDDEN and leased_ms - delivery.previous_received_ms < skew_ms
         if is_skewed and self.kind not in (RESTART, TAKEOVER):
@@ -130,6 +131,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return leased_ms >= self.from_ms - margin_ms or (event == EventName.RECEIVED and is_unstored)
 
     def _may_be_unreplicated(self, delivery: Redelivery, skew_ms: int) -> bool:
+        """Returns whether the event that this delivery ignored may not have reached the other data centre."""
         previous_ms, is_lease = delivery.previous_ms, delivery.previous_event in _LEASE_EVENTS
         parted = [span for span in self.parted if is_lease or delivery.at_ms <= span[1] + MISSING_MS]
         if _is_within(previous_ms, parted, CATCH_UP_MS + skew_ms):

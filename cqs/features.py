@@ -22,6 +22,8 @@ from cqs.errors import UnsupportedOperation
 
 @dataclass(frozen=True, slots=True)
 class Feature:
+    """Describes something that a version stores and that older versions would get wrong."""
+
     name: str
     """As servers announce it; it never changes."""
     subject: str
@@ -35,7 +37,8 @@ class Feature:
     queue uses the feature while such a field of `Queue` or `Settings` is true, so its default must not be."""
 
     def refuse(self, older: Iterable[str]) -> None:
-        """Raises UnsupportedOperation if there are any of these: the names of servers that lack it."""
+        """Refuses the feature with UnsupportedOperation if any server lacks it. `older` has the names of those
+        servers."""
         if names := ", ".join(older):
             raise UnsupportedOperation(f"{self.subject} a newer version of CQS on these nodes: {names}.")
 
@@ -101,9 +104,10 @@ _OF_QUEUES = [
 
 
 def list_used(queue: object) -> list[Feature]:
-    """By this `Queue`. They decide its format, and what a change of it requires of the other servers."""
+    """Returns the features that this `Queue` uses. They decide its format, and what a change of it requires of the
+    other servers."""
     return [feature for read, feature in _OF_QUEUES if read(queue)]
 
 
 async def require_nothing(feature: Feature) -> None:
-    """In place of `Backend.require`, for a store that no other version sees."""
+    """Allows every feature. It replaces `Backend.require` for a store that no other version sees."""

@@ -23,7 +23,8 @@ DEFAULT_ACCOUNT = "000000000000"
 
 
 class Mode(StrEnum):
-    """How much is checked."""
+    """Selects what a server checks: nothing, signatures and users' rights, or also the policies of queues and
+    topics."""
 
     OPEN = "open"
     SIGNED = "signed"
@@ -31,7 +32,7 @@ class Mode(StrEnum):
 
 
 class Role(StrEnum):
-    """What a user may do in its own account and in the console."""
+    """Limits what a user may do in its own account and in the console."""
 
     ADMINISTRATOR = "administrator"
     """Everything, including users and keys."""
@@ -42,7 +43,7 @@ class Role(StrEnum):
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """Owns queues. `account_id` is twelve digits."""
+    """An account owns queues, topics and users. `account_id` is twelve digits."""
 
     account_id: str
     name: str = ""
@@ -51,14 +52,14 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EndedSession(msgspec.Struct, frozen=True):
-    """A console session that was logged out. `until_ms` is when its cookie expires anyway."""
+    """Records a console session that was logged out. `until_ms` is when its cookie expires anyway."""
 
     sid: str
     until_ms: int
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True):
-    """A person or program that belongs to an account."""
+    """A user is a person or program that belongs to an account."""
 
     name: str
     account: str
@@ -87,7 +88,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AccessKey(msgspec.Struct, frozen=True, kw_only=True):
-    """The key with which a user signs requests."""
+    """Holds the key with which a user signs requests."""
 
     key_id: str
     user: str
@@ -99,7 +100,7 @@ class AccessKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Presence(StrEnum):
-    """Whether a user or key is still in the users file."""
+    """Tells whether a user or key is still in the users file."""
 
     LISTED = "listed"
     REMOVED = "removed"
@@ -108,7 +109,7 @@ class Presence(StrEnum):
 
 
 class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the users file last said about a user or key (`cqs.auth.users_sync`)."""
+    """Holds what the users file last said about a user or key (`cqs.auth.users_sync`)."""
 
     presence: Presence = Presence.LISTED
     file_ms: int = 0
@@ -118,6 +119,8 @@ class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
+    """Holds a user's entry as the users file last had it."""
+
     account: str
     role: Role
     password_hash: str = ""
@@ -126,32 +129,34 @@ class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True
 
 
 class KeyDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
+    """Holds an access key's entry as the users file last had it."""
+
     user: str
     sealed: bytes
     """The secret, encrypted like that of the key."""
 
 
 class Declarations(msgspec.Struct, frozen=True):
-    """By user name and by key id. A record of its own, so that it outlasts a deletion, and a version that does not know
-    it can't drop it. Never change the dictionaries."""
+    """Holds what the users file last declared, by user name and by key id. It is a record of its own, so that it
+    outlasts a deletion, and a version that does not know it can't drop it. Never change the dictionaries."""
 
     users: dict[str, UserDeclaration] = {}
     keys: dict[str, KeyDeclaration] = {}
 
 
 class SealingKeys(msgspec.Struct, frozen=True):
-    """The keys of the server's own secrets (`cqs.auth.key_ring`)."""
+    """Holds the keys of the server's own secrets (`cqs.auth.key_ring`)."""
 
     wrapped: tuple[bytes, ...] = ()
     """Each is encrypted with a master key."""
 
 
 class RewrappedKeys(SealingKeys, frozen=True):
-    """Sealing keys to save in place of as many stored ones. No other save removes a key."""
+    """Holds sealing keys to save in place of as many stored ones. No other save removes a key."""
 
 
 class DataKey(msgspec.Struct, frozen=True, kw_only=True):
-    """Encrypts messages (`cqs.auth.key_ring`). `sealed` is the key, encrypted with the master key."""
+    """A data key encrypts messages (`cqs.auth.key_ring`). `sealed` is the key, encrypted with the master key."""
 
     key_id: str
     sealed: bytes
@@ -159,7 +164,7 @@ class DataKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identities(msgspec.Struct, frozen=True, kw_only=True):
-    """All accounts, users and keys, as of one moment."""
+    """Holds all accounts, users and keys, as of one moment."""
 
     version: int
     """Grows with every change to any record."""
@@ -172,7 +177,7 @@ class Identities(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
-    """When, from where and how a request was made: the input of policy conditions. None = not known."""
+    """Describes when, from where and how a request was made: the input of policy conditions. None = not known."""
 
     now_ms: int = 0
     """Whole seconds, the finest resolution of policies."""
@@ -188,7 +193,7 @@ class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):
-    """Who makes a request."""
+    """Identifies who makes a request."""
 
     account: str
     user: str = ""
@@ -210,12 +215,12 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sender_id(self) -> str:
-        """SenderId of messages: the user's id, as on AWS; without a user, the account."""
+        """Returns the SenderId of its messages: the user's id, as on AWS, or without a user the account."""
         return self.user_id or self.account
 
 
 class Credential(msgspec.Struct, frozen=True, kw_only=True):
-    """An access key ready for verifying signatures. Its repr shows no secret, so that it can't be logged."""
+    """Holds an access key ready for verifying signatures. Its repr shows no secret, so that it can't be logged."""
 
     key_id: str
     secret: bytes

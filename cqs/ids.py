@@ -48,17 +48,17 @@ _UUID_7 = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7")
 
 
 def pack(key: int, tail: int) -> int:
-    """The address of `key` (62 bits: milliseconds and counter) and `tail` (60 bits: row and incarnation)."""
+    """Returns the address of `key` (62 bits: milliseconds and counter) and `tail` (60 bits: row and incarnation)."""
     return key << _TAIL_BITS | tail
 
 
 def key_of(address: int) -> int:
-    """Milliseconds and counter as one 62-bit number: sorts by time, unique within a process."""
+    """Returns the milliseconds and counter as one 62-bit number: sorts by time, unique within a process."""
     return address >> _TAIL_BITS
 
 
 def tail_of(address: int) -> int:
-    """Row and incarnation as one 60-bit number."""
+    """Returns the row and incarnation as one 60-bit number."""
     return address & _TAIL_MASK
 
 
@@ -67,7 +67,7 @@ def ms_of(address: int) -> int:
 
 
 def first_at(ms: int) -> int:
-    """The lowest address of that millisecond."""
+    """Returns the lowest address of that millisecond."""
     return ms << _MS_SHIFT
 
 
@@ -76,13 +76,14 @@ def row_of(address: int) -> int:
 
 
 def text_of(address: int) -> str:
-    """The address as a lower-case UUIDv8; texts sort like addresses. Messages of one time share the first third of it,
-    those of one row the last, and the counter is low: kept parts take half of the time that formatting takes."""
+    """Returns the address as a lower-case UUIDv8; texts sort like addresses. Messages of one time share the first third
+    of it, those of one row the last, and the counter is low: kept parts take half of the time that formatting takes."""
     return _first(address >> 74) + _middle(address >> 60 & _MIDDLE_MASK) + _last(address & _TAIL_MASK)
 
 
 def texts_of(addresses: Iterable[int]) -> list[str]:
-    """`text_of` each. The messages of a batch have consecutive counters, and their texts differ in nothing else."""
+    """Returns `text_of` each address, faster than one by one. The messages of a batch have consecutive counters, and
+    their texts differ in nothing else."""
     texts = []
     first, middle, last, following = "", 0, "", -1
     for address in addresses:
@@ -96,7 +97,7 @@ def texts_of(addresses: Iterable[int]) -> list[str]:
 
 
 def joined_texts(addresses: Sequence[int], separator: str) -> str:
-    """`separator.join(texts_of(addresses))`, without a text of its own for each address of a batch."""
+    """Returns `separator.join(texts_of(addresses))`, without a text of its own for each address of a batch."""
     starts = [at for at, (before, address) in enumerate(pairwise(addresses), 1) if address - before != _STEP]
     runs = []
     for start, end in pairwise([0, *starts, len(addresses)] if addresses else []):
@@ -133,7 +134,7 @@ def _last(number: int) -> str:
 
 
 def parse(text: str) -> int | None:
-    """The address whose `text_of` is this text, or None if there is none."""
+    """Returns the address whose `text_of` is this text, or None if there is none."""
     if not _TEXT.fullmatch(text):
         return None
     number = int(text.replace("-", ""), 16)
@@ -141,7 +142,8 @@ def parse(text: str) -> int | None:
 
 
 def read_time_ms(text: str) -> int:
-    """When an id was made, if it is an address or a UUID of version 7, as an outbox makes them; else 0."""
+    """Returns the time when an id was made, if it is an address or a UUID of version 7, as an outbox makes them; else
+    0."""
     if (address := parse(text)) is not None:
         return ms_of(address)
     ms = int(text[:8] + text[9:13], 16) if _UUID_7.match(text) else 0
@@ -159,8 +161,8 @@ class Addresses:
         self._row_seed = self._row_end = 0
 
     def next(self, rows: int = 1) -> int:
-        """A new address, above every earlier one. All addresses within ROW_MS share a random row below `rows`, so that
-        a group of sends becomes one write to one partition."""
+        """Returns a new address, above every earlier one. All addresses within ROW_MS share a random row below `rows`,
+        so that a group of sends becomes one write to one partition."""
         key = self._clock.now_ms() << COUNTER_BITS
         if key > self._key:
             if key >= self._row_end:
@@ -172,8 +174,8 @@ class Addresses:
         return self._key << _TAIL_BITS | (self._row_seed % rows) << INCARNATION_BITS | self._incarnation
 
     def take(self, count: int, rows: int = 1, *, is_common: bool = False) -> list[int]:
-        """As `next`, `count` times (at least once): consecutive addresses in one row. `is_common`: not in a random row,
-        but in the one that every process uses at this time; the rows take turns."""
+        """Returns `count` new consecutive addresses in one row, and at least one. With `is_common`, the row is not
+        random, but the one that every process uses at this time; the rows take turns."""
         address = self.next(rows)
         if is_common:
             address += (ms_of(address) // COMMON_ROW_MS % rows - row_of(address)) << INCARNATION_BITS

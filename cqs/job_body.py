@@ -11,7 +11,7 @@ _decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def read_task(body: str) -> str:
-    """The start of the task's name; "" if the body is no job."""
+    """Returns the start of the task's name; "" if the body is no job."""
     try:
         members = _decode_members(body.encode())
         task = msgspec.json.decode(members["task"], type=str)
@@ -22,7 +22,7 @@ def read_task(body: str) -> str:
 
 
 def remove_past_expiry(body: str, now_ms: int) -> str:
-    """The body without an expiry that has passed. The other members keep their exact text."""
+    """Returns the body without an expiry that has passed. The other members keep their exact text."""
     try:
         members = _decode_members(body.encode())
         expires_ms = msgspec.json.decode(members.pop(_EXPIRES), type=int)

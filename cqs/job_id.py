@@ -28,7 +28,7 @@ _decode_body = msgspec.json.Decoder(_Body).decode
 
 
 def read_job_id(message: Message) -> str:
-    """For a message that is no job, its own id."""
+    """Returns the id of the job in this message, or the message's own id if it holds no job."""
     if JOB_ID in message.body and (given := _read_given(message.body)):
         return given
     added = (one.value.decode(errors="replace") for one in message.attributes if is_job_id(one))
@@ -36,7 +36,7 @@ def read_job_id(message: Message) -> str:
 
 
 def needs_job_id(body: str, attribute_names: Collection[str]) -> bool:
-    """Whether this is a job whose id would change with that of its message."""
+    """Returns whether this is a job whose id would change with that of its message."""
     return JOB_ID not in attribute_names and _read_given(body) == ""
 
 
@@ -56,7 +56,7 @@ def remove_job_id(attributes: Iterable[Attribute]) -> tuple[Attribute, ...]:
 
 
 def _read_given(body: str) -> str | None:
-    """None if the body is no job."""
+    """Returns the id in a job's body, "" if it has none, or None if the body is no job."""
     try:
         return _decode_body(body).id
     except (ValueError, RecursionError):

@@ -30,6 +30,8 @@ RELOCATED_MAX, DECISIONS_MAX = 64, 20
 
 
 class Step(StrEnum):
+    """Names what the autoscaler can decide to do with a queue's shards and producers."""
+
     SCALE_OUT = "scale-out"
     SCALE_IN = "scale-in"
     RELOCATE = "relocate"
@@ -39,7 +41,7 @@ class Step(StrEnum):
 
 
 class Decision(msgspec.Struct, frozen=True, kw_only=True):
-    """A step of the autoscaler, and why."""
+    """Records a step of the autoscaler, and why."""
 
     at_ms: int
     step: Step
@@ -56,7 +58,8 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Layout(msgspec.Struct, frozen=True, kw_only=True):
-    """1 ≤ writable ≤ readable ≤ extent ≤ SHARDS_MAX. It is versioned with its queue."""
+    """Describes which shards of a queue take sends and which are read: 1 ≤ writable ≤ readable ≤ extent ≤ SHARDS_MAX.
+    It is versioned with its queue."""
 
     writable: int = 1
     readable: int = 1
@@ -69,7 +72,7 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
     """The last ones, oldest first."""
 
     def resize(self, writable: int, now_ms: int) -> Layout:
-        """The layout in which so many shards take sends; those above them drain. Relocations to a shard end."""
+        """Returns the layout in which so many shards take sends; those above them drain. Relocations to a shard end."""
         if writable == self.writable:
             return self
         readable, extent = max(self.readable, writable), max(self.extent, writable)
@@ -79,7 +82,7 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def record(self, decision: Decision, relocated: dict[str, int]) -> Layout:
-        """The layout after a decision. Of too many relocations, the first ones count."""
+        """Returns the layout after a decision. Of too many relocations, the first ones count."""
         layout = msgspec.structs.replace(self, decisions=(*self.decisions, decision)[-DECISIONS_MAX:])
         if not decision.is_applied:
             return layout
@@ -88,11 +91,11 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def derive_uid(queue_uid: int, shard: int) -> int:
-    """The uid of a queue's shard. With the shard's uid and its number negated: the uid of the queue."""
+    """Returns the uid of a queue's shard. With the shard's uid and its number negated: the uid of the queue."""
     return (queue_uid + shard * UID_STEP) & UID_MASK
 
 
 def find_number(queue_uid: int, shard_uid: int) -> int | None:
-    """Which shard of the queue has this uid; None if no shard of it can."""
+    """Returns which shard of the queue has this uid; None if no shard of it can."""
     number = (shard_uid - queue_uid) * _STEP_INVERSE & UID_MASK
     return number if number < SHARDS_MAX else None

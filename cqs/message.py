@@ -22,7 +22,8 @@ SEALED_BODY = "\x01"
 
 
 class Attribute(msgspec.Struct, frozen=True, gc=False):
-    """One message attribute. `value` is the UTF-8 text or the bytes; the first word of the data type says which."""
+    """Holds one message attribute. `value` is the UTF-8 text or the bytes; the first word of the data type says
+    which."""
 
     name: str
     data_type: str
@@ -34,12 +35,12 @@ class Attribute(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def size(self) -> int:
-        """Bytes that count towards the message size limit (SQS: name + type + value)."""
+        """Counts the bytes that count towards the message size limit (SQS: name + type + value)."""
         return len(self.name.encode()) + len(self.data_type.encode()) + len(self.value)
 
 
 class Message(msgspec.Struct, frozen=True, gc=False):
-    """A message as sent. Immutable: receiving and hiding do not change it, and a move writes a new message."""
+    """Holds a message as sent. Immutable: receiving and hiding do not change it, and a move writes a new message."""
 
     address: int
     body: str
@@ -73,12 +74,13 @@ class Message(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def size(self) -> int:
-        """Bytes that count towards the message size limit."""
+        """Counts the bytes that count towards the message size limit."""
         return len(self.body.encode()) + sum(attribute.size for attribute in self.attributes)
 
     @property
     def weight(self) -> int:
-        """About how many bytes it takes in a store: `size` without encoding anything, less for text beyond ASCII."""
+        """Returns about how many bytes it takes in a store: `size` without encoding anything, less for text beyond
+        ASCII."""
         weight = len(self.body)
         for attribute in self.attributes:
             weight += len(attribute.value)
@@ -86,5 +88,5 @@ class Message(msgspec.Struct, frozen=True, gc=False):
 
 
 def format_sequence(sequence: int) -> str:
-    """A FIFO sequence number in 20 digits, so that texts sort like numbers; "" for no number."""
+    """Returns a FIFO sequence number in 20 digits, so that texts sort like numbers; "" for no number."""
     return f"{sequence:020d}" if sequence else ""

@@ -24,7 +24,8 @@ _DIGEST_MAX = 1 << 59
 
 
 class TenantLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """None = the pool's default; 0 = no limit. `concurrency` counts messages in flight, `rate` deliveries a second."""
+    """Holds the limits that are set for one tenant. None stands for the pool's default, and 0 for no limit.
+    `concurrency` counts messages in flight, `rate` deliveries a second."""
 
     weight: int | None = None
     concurrency: int | None = None
@@ -33,7 +34,7 @@ class TenantLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """The limits in effect for a tenant."""
+    """Holds the limits in effect for a tenant."""
 
     weight: int
     concurrency: int
@@ -45,7 +46,7 @@ _DEFAULTS = TenantLimits()
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
-    """A pool's settings; 0 = no limit. `version` is above 0 and grows with each change."""
+    """Holds a pool's settings; 0 = no limit. `version` is above 0 and grows with each change."""
 
     version: int = 1
     dequeue_max: int = 1
@@ -66,12 +67,12 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def may_block(self) -> bool:
-        """Whether a message in flight can hold up others."""
+        """Returns whether a message in flight can hold up others."""
         return bool(self.zone_concurrency or self.tenant_concurrency or self.tenants)
 
 
 class Selection(msgspec.Struct, frozen=True, kw_only=True):
-    """Some of a pool's zones: those that match all fields. `prefix` is of the zone's whole name."""
+    """Selects some of a pool's zones: those that match all fields. `prefix` is of the zone's whole name."""
 
     tenant: str | None = None
     zone: str | None = None
@@ -83,6 +84,7 @@ def tenant_of(zone: str | None) -> str:
 
 
 def pack_sequence(priority: int, key: str | None) -> int:
+    """Packs a message's priority and the digest of its key into its `sequence`."""
     digest = 0 if key is None else int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) % _DIGEST_MAX + 1
     return digest * 10 + (priority - PRIORITY_DEFAULT) % 10
 
@@ -92,5 +94,5 @@ def unpack_priority(sequence: int) -> int:
 
 
 def unpack_digest(sequence: int) -> int:
-    """0 = the message has no key."""
+    """Returns the digest of the message's key, or 0 if it has no key."""
     return sequence // 10

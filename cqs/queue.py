@@ -32,46 +32,51 @@ SHARED_MAX = 256
 
 
 class DedupScope(StrEnum):
-    """The scope in which a deduplication id must be unique."""
+    """Names the scope in which a deduplication id must be unique."""
 
     QUEUE = "queue"
     GROUP = "messageGroup"
 
 
 class ThroughputLimit(StrEnum):
+    """Lists the values of the attribute FifoThroughputLimit."""
+
     QUEUE = "perQueue"
     GROUP = "perMessageGroupId"
 
 
 class RedrivePermission(StrEnum):
+    """Tells whether all, none or only the listed queues may use a queue for their dead letters."""
+
     ALLOW_ALL = "allowAll"
     DENY_ALL = "denyAll"
     BY_QUEUE = "byQueue"
 
 
 class QueueName(msgspec.Struct, frozen=True, order=True):
-    """A queue's account and name."""
+    """Identifies a queue by its account and name."""
 
     account: str
     name: str
 
 
 class Redrive(msgspec.Struct, frozen=True):
-    """RedrivePolicy: the dead-letter queue of messages that were received `receive_count_max` times."""
+    """Holds a RedrivePolicy, which names the dead-letter queue for messages that were received `receive_count_max`
+    times."""
 
     target_arn: str
     receive_count_max: int
 
 
 class RedriveAllow(msgspec.Struct, frozen=True):
-    """RedriveAllowPolicy of a dead-letter queue: which queues may use it."""
+    """Holds the RedriveAllowPolicy of a dead-letter queue, which says which queues may use it."""
 
     permission: RedrivePermission
     source_arns: tuple[str, ...] = ()
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes that a user can set. Defaults are SQS's. Times in ms, sizes in bytes."""
+    """Holds the attributes that a user can set. Defaults are SQS's. Times in ms, sizes in bytes."""
 
     is_fifo: bool = False
     delay_ms: int = 0
@@ -91,7 +96,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A queue as used by every layer below the API. Equal parts are shared between queues: never change `tags`."""
+    """Describes a queue, without its messages, to every layer below the API. Equal parts are shared between queues:
+    never change `tags`."""
 
     account: str
     name: str
@@ -127,7 +133,7 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def storage_id(self) -> int:
-        """63 bits; messages are stored and cached under it."""
+        """Returns the 63-bit id under which this shard's messages are stored and cached."""
         return (derive_uid(self.uid, self.shard) if self.shard else self.uid) << GENERATION_BITS | self.generation
 
     @property
@@ -141,43 +147,43 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def shard_count(self) -> int:
-        """Retired shards count, too."""
+        """Counts all shards, including the retired ones."""
         return self.layout.extent if self.layout else 1
 
     def with_shard(self, number: int) -> Queue:
-        """This queue, standing for that shard; it need not be in the layout."""
+        """Returns this queue, standing for that shard; it need not be in the layout."""
         return self if number == self.shard else msgspec.structs.replace(self, shard=number)
 
     def list_readable(self) -> list[Queue]:
-        """The shards that hold the queue's messages, in order."""
+        """Returns the shards that hold the queue's messages, in order."""
         return [self.with_shard(number) for number in range(self.readable_count)]
 
     def list_shards(self) -> list[Queue]:
-        """All its shards in order, also the retired ones."""
+        """Returns all its shards in order, also the retired ones."""
         return [self.with_shard(number) for number in range(self.shard_count)]
 
     def is_paused(self, now_ms: int) -> bool:
-        """Whether an operator has stopped its deliveries."""
+        """Returns whether an operator has stopped its deliveries."""
         return now_ms < self.paused_until_ms
 
     @property
     def resumes_ms(self) -> int | None:
-        """When its pause ends by itself; None if it has no timed pause."""
+        """Returns the time when its pause ends by itself; None if it has no timed pause."""
         return self.paused_until_ms if 0 < self.paused_until_ms < UNTIL_RESUMED else None
 
     @property
     def is_plain(self) -> bool:
-        """A standard queue that is neither a pool nor sharded."""
+        """Returns whether it is a standard queue that is neither a pool nor sharded."""
         return not self.settings.is_fifo and self.pool is None and self.layout is None
 
     @property
     def pool_version(self) -> int:
-        """0 = it is no pool."""
+        """Returns the version of the pool's settings, or 0 if it is no pool."""
         return 0 if self.pool is None else self.pool.version
 
     @property
     def dead_letters_expired(self) -> bool:
-        """Whether it asks that expired messages be moved. Read from the tag, which older versions keep."""
+        """Returns whether it asks that expired messages be moved. Read from the tag, which older versions keep."""
         return self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property
@@ -196,7 +202,7 @@ def _share_tags(*items: tuple[str, str]) -> dict[str, str]:
 
 
 def name_of_arn(arn: str) -> QueueName | None:
-    """The queue that an ARN `arn:aws:sqs:<region>:<account>:<name>` names; None if it is not a queue ARN."""
+    """Returns the queue that an ARN `arn:aws:sqs:<region>:<account>:<name>` names; None if it is not a queue ARN."""
     parts = arn.split(":", 6)
     if len(parts) != 6 or parts[0] != "arn" or parts[2] != "sqs" or not parts[4] or not parts[5]:
         return None

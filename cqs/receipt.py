@@ -34,18 +34,18 @@ TEXT_LENGTH = _BYTES // 3 * 4
 
 
 def first_receive_number(now_ms: int) -> int:
-    """Where receive numbers given out from now on begin, as in `begin_fill.lua`. Fits in 53 bits, so that Lua can
-    count it, and exceeds every earlier number unless more than 4,000,000 a second were given out."""
+    """Returns where receive numbers given out from now on begin, as in `begin_fill.lua`. Fits in 53 bits, so that Lua
+    can count it, and exceeds every earlier number unless more than 4,000,000 a second were given out."""
     return max(0, now_ms - _NUMBERS_START_MS) * _NUMBERS_PER_MS
 
 
 def read_received_ms(handle: str) -> int:
-    """When the server gave out this handle, by its own clock. For workers, which can't verify it."""
+    """Returns the time when the server gave out this handle, by its own clock. For workers, which can't verify it."""
     return int.from_bytes(a2b_base64(handle)[-_MAC_BYTES - 6 : -_MAC_BYTES])
 
 
 class Receipt(msgspec.Struct, frozen=True, gc=False):
-    """The content of a handle."""
+    """Identifies one receive of one message. A receipt handle is its authenticated text."""
 
     address: int
     queue_uid: int
@@ -62,7 +62,7 @@ class Receipts:
         self._written: dict[str, Receipt] = {}
 
     def write(self, receipt: Receipt) -> str:
-        """The handle: the same for the same receipt."""
+        """Returns the receipt's handle, which is always the same for the same receipt."""
         plain = (
             receipt.address.to_bytes(16)
             + receipt.queue_uid.to_bytes(6)
@@ -76,7 +76,7 @@ class Receipts:
         return handle
 
     def read(self, handle: str, queue_uid: int) -> Receipt | None:
-        """The content of the handle, or None if this cluster did not issue it for a shard of this queue."""
+        """Returns the content of the handle, or None if this cluster did not issue it for a shard of this queue."""
         receipt = self._written.pop(handle, None) or self._verified(handle)
         if receipt is None or (receipt.queue_uid != queue_uid and find_number(queue_uid, receipt.queue_uid) is None):
             return None

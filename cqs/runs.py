@@ -11,7 +11,7 @@ import msgspec
 
 
 class Run(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """The time for which one process served: from its start, or for one term of a pair."""
+    """A run is the time for which one process served: from its start, or for one term of a pair."""
 
     id: str
     node: str
@@ -32,16 +32,16 @@ class Run(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 def encode_runs(runs: Iterable[Run]) -> str:
-    """The text of the runs; "" for none."""
+    """Returns the text of the runs; "" for none."""
     listed = list(runs)
     return msgspec.json.encode(listed).decode() if listed else ""
 
 
 def decode_runs(text: str) -> list[Run]:
-    """The inverse of `encode_runs`. Raises msgspec.DecodeError."""
+    """Parses the text that `encode_runs` returns. Raises msgspec.DecodeError."""
     return msgspec.json.decode(text, type=list[Run]) if text else []
 
 
 def keep_latest(runs: Iterable[Run]) -> dict[str, Run]:
-    """The latest entry of each run, by id."""
+    """Returns the latest entry of each run, by id."""
     return {run.id: run for run in sorted(runs, key=lambda run: (run.noted_ms, not run.ended_ms, run.ended_ms))}

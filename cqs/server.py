@@ -187,7 +187,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
 
 
 def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
-    """The engine's background loops; they run for ever."""
+    """Returns the engine's background loops; they run for ever."""
     coherence = engine.coherence
     loops: list[Loop] = [
         partial(heartbeat.run, engine),
@@ -215,7 +215,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """The arguments of `serve`, and the journal's uploader."""
+    """Holds the arguments of `serve`, and the journal's uploader."""
 
     loaded: Loaded[Config]
     sockets: Sequence[socket.socket]
@@ -230,7 +230,7 @@ class _Process:
 
 @dataclass(slots=True)
 class _Pair:
-    """What a server of a pair keeps from one term to the next."""
+    """Holds what a server of a pair keeps from one term to the next."""
 
     election: Election
     gateway: Gateway
@@ -245,7 +245,7 @@ class _Pair:
 
 @dataclass(frozen=True, slots=True)
 class _Server:
-    """All parts of a server, once its data is open."""
+    """Holds all parts of a server, once its data is open."""
 
     process: _Process
     pair: _Pair | None
@@ -264,7 +264,7 @@ class _Server:
     runs: RunRecorder
 
     def loops(self) -> list[Coroutine[object, object, None]]:
-        """The background loops; they run for ever."""
+        """Returns the background loops; they run for ever."""
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
@@ -363,7 +363,7 @@ async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
 
 
 async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
-    """Returns when a term has begun."""
+    """Runs as a standby until this server has won a term."""
     config, gateway, certificate = process.loaded.config, pair.gateway, process.certificate
 
     def find_trouble() -> str:
@@ -389,7 +389,7 @@ async def _serve_term(process: _Process, backend: Backend, pair: _Pair) -> int:
             pair.term_over.set()
 
     async def resign_in_time() -> None:
-        """However long the term's other parts take to end."""
+        """Gives up the term soon after it should end, however long its other parts take to stop."""
         await wait_for_any(pair.term_over, process.stop.requested, election.hand_over_requested)
         if not pair.term_over.is_set():
             await asyncio.sleep(HAND_OVER_S)
@@ -628,12 +628,13 @@ def _why_not_ready(server: _Server, stop: Shutdown) -> str:
 
 
 def build_reload(config: Config, certificate: Certificate | None) -> Callable[[], None] | None:
-    """What SIGHUP does at once; None if there is no file to reload, and it stops the server."""
+    """Returns what SIGHUP does at once; None if there is no file to reload, and it stops the server."""
     return partial(_reload, certificate) if certificate is not None or config.security.users_file else None
 
 
 def _reload(certificate: Certificate | None) -> None:
-    """On SIGHUP. If the files are unusable, logs that, and the server keeps the current certificate."""
+    """Reloads the certificate on SIGHUP. If the files are unusable, logs that, and the server keeps the current
+    certificate."""
     if certificate is not None:
         certificate.try_reload()
 

@@ -18,7 +18,7 @@ WindowVerdict = Literal["proven", "pending", "unproven", "violated"]
 
 
 class Status(StrEnum):
-    """What a finding means for the verdict, worst first."""
+    """Tells what a finding means for the verdict, worst first."""
 
     VIOLATION = "violation"
     UNDECIDED = "undecided"
@@ -33,7 +33,7 @@ class Status(StrEnum):
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of some messages. Each acknowledged one is `ended`, `open`, `lost` or `undecided`."""
+    """Counts what became of some messages. Each acknowledged one is `ended`, `open`, `lost` or `undecided`."""
 
     sent: int = 0
     ended: int = 0
@@ -50,7 +50,7 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Window(Counts, frozen=True, kw_only=True):
-    """The messages of all queues that were sent from `from_ms` on, and before `until_ms`."""
+    """Counts the messages of all queues that were sent from `from_ms` on, and before `until_ms`."""
 
     from_ms: int
     until_ms: int
@@ -58,7 +58,7 @@ class Window(Counts, frozen=True, kw_only=True):
 
 
 class Incident(msgspec.Struct, frozen=True, kw_only=True):
-    """A fault that a server recorded, or a time in which the journal lacks events."""
+    """Describes a fault that a server recorded, or a time in which the journal lacks events."""
 
     text: str
     """A noun phrase that names no queue, such as "the loss of redis-1"."""
@@ -68,7 +68,7 @@ class Incident(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Example(msgspec.Struct, frozen=True, kw_only=True):
-    """A finding about one message, which was sent in the window that begins at `window_ms`."""
+    """Describes a finding about one message, which was sent in the window that begins at `window_ms`."""
 
     window_ms: int
     status: Status
@@ -84,7 +84,7 @@ class Example(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Statement(Counts, frozen=True, kw_only=True):
-    """Until when every message is accounted for, and how."""
+    """Holds the audit's answer: until when every message is accounted for, and how."""
 
     text: str
     """The answer in one line. It names servers, but no queue or account."""

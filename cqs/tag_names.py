@@ -14,7 +14,7 @@ KNOWN = [name.removeprefix(PREFIX) for name in TAGS]
 
 
 def describe_unknown_tags(keys: Iterable[str]) -> list[str]:
-    """A warning, safe to print, for each key that looks like one of ours and has no effect."""
+    """Returns a warning, safe to print, for each key that looks like one of ours and has no effect."""
     warnings = []
     for key in keys:
         folded = key.strip().lower()

@@ -32,7 +32,7 @@ _RANKS = {status: rank for rank, status in enumerate(Status)}
 
 
 class Period(msgspec.Struct, frozen=True, kw_only=True):
-    """The part of a statement from `from_ms` on, and before `until_ms`."""
+    """Holds the part of a statement from `from_ms` on, and before `until_ms`."""
 
     from_ms: int
     until_ms: int
@@ -52,13 +52,13 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def summary(self) -> str:
-        """The counts that are not zero, in words."""
+        """Returns the counts that are not zero, in words."""
         counts = [(count, name.removesuffix("s") if count == 1 else name) for name, count in self.counts.items()]
         return ", ".join(f"{count:,} {name}" for count, name in counts if count) or "No messages"
 
     @property
     def is_cut(self) -> bool:
-        """Whether the counts tell of more findings than there are examples."""
+        """Returns whether the counts tell of more findings than there are examples."""
         counts, listed = self.counts, Counter(one.status for one in self.examples)
         return (
             listed[Status.VIOLATION] < counts["lost"] + counts["violations"]
@@ -68,7 +68,7 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A period on the time line."""
+    """Places a period on the time line."""
 
     period: Period
     tick: str
@@ -82,27 +82,28 @@ class Column(msgspec.Struct, frozen=True):
 
     @property
     def incident_label(self) -> str:
-        """The number of the first incident, with a plus if there are more."""
+        """Returns the number of the first incident, with a plus if there are more."""
         numbers = self.period.incidents
         return f"{min(numbers)}{'+' * (len(numbers) > 1)}" if numbers else ""
 
 
 def select_all(statement: Statement) -> Period:
-    """The period that covers the statement, including its pending windows."""
+    """Returns the period that covers the statement, including its pending windows."""
     times = [time for one in statement.windows for time in (one.from_ms, one.until_ms)]
     times += filter(None, (statement.from_ms, statement.until_ms))
     return select_period(statement, min(times, default=0) // WINDOW_MS * WINDOW_MS, max(times, default=0))
 
 
 def select_period(statement: Statement, from_ms: int, until_ms: int) -> Period:
-    """The period between two times, widened to whole windows: a link to a minute outlives its merge into an hour."""
+    """Returns the period between two times, widened to whole windows: a link to a minute outlives its merge into an
+    hour."""
     windows = [one for one in statement.windows if one.from_ms < until_ms and one.until_ms > from_ms]
     times = [from_ms, until_ms, *(time for one in windows for time in (one.from_ms, one.until_ms))]
     return _build_period(statement, min(times), max(times))
 
 
 def lay_out(statement: Statement, period: Period) -> list[Column]:
-    """At most COLUMNS_MAX columns that cover the period, and begin at round times."""
+    """Returns at most COLUMNS_MAX columns that cover the period, and begin at round times."""
     step = _choose_step(period)
     pattern = "%b %d" if step >= 6 * _HOUR_MS else "%b %d %H:%M" if step >= _HOUR_MS else "%H:%M"
     return [
@@ -116,12 +117,12 @@ def lay_out(statement: Statement, period: Period) -> list[Column]:
 
 
 def sort_by_queue(examples: Iterable[Example]) -> list[Example]:
-    """The examples, worst first, and those of one status by queue."""
+    """Returns the examples, worst first, and those of one status by queue."""
     return sorted(examples, key=lambda one: (_RANKS[one.status], one.account, one.queue, one.window_ms, one.at_ms))
 
 
 def format_time(ms: int, pattern: str = "%Y-%m-%d %H:%M") -> str:
-    """A time in UTC; "?" if it is outside the calendar."""
+    """Returns a time in UTC; "?" if it is outside the calendar."""
     try:
         return datetime.fromtimestamp(ms // 1_000, UTC).strftime(pattern)
     except (ValueError, OverflowError, OSError):
@@ -129,7 +130,7 @@ def format_time(ms: int, pattern: str = "%Y-%m-%d %H:%M") -> str:
 
 
 def format_period(from_ms: int, until_ms: int) -> str:
-    """Two times, such as "2027-01-01 11:40 to 11:45 UTC"; one if they are in the same minute."""
+    """Formats two times, such as "2027-01-01 11:40 to 11:45 UTC"; one if they are in the same minute."""
     start, end = format_time(from_ms), format_time(until_ms)
     if until_ms < from_ms or start == end:
         return f"{start} UTC"

@@ -31,14 +31,14 @@ _PASSWORD = re.compile(r"\A((?:[^/]*//)?[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0
 
 
 class TopicName(msgspec.Struct, frozen=True, order=True):
-    """A topic's account and name."""
+    """Identifies a topic by its account and name."""
 
     account: str
     name: str
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Of a queue, a webhook or an e-mail address to a topic. Never change `attributes`."""
+    """Connects a topic to a queue, a webhook or an e-mail address. Never change `attributes`."""
 
     id: str
     """A UUID, the last part of its ARN."""
@@ -75,11 +75,11 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def queue_arns(self) -> list[str]:
-        """Of the queues that it names."""
+        """Returns the ARNs of the queues that it names."""
         return [arn for arn in (self.endpoint if self.is_queue else "", self.dead_letter_arn) if arn]
 
     def reveal_endpoint(self, password: str | None) -> str:
-        """With its password, if that is known."""
+        """Returns the endpoint with its password, if that is known."""
         return self.endpoint.replace(f":{MASK}@", f":{password}@", 1) if password else self.endpoint
 
     @property
@@ -88,7 +88,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def filter_policy(self) -> str:
-        """ "" = it gets every message."""
+        """Returns the text of its filter, or "" if it gets every message."""
         return self.attributes.get("FilterPolicy", "")
 
     @property
@@ -102,13 +102,13 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def dead_letter_arn(self) -> str:
-        """Of the queue that gets what the endpoint does not take; "" = none."""
+        """Returns the ARN of the queue that gets what the endpoint does not take; "" = none."""
         policy = self.attributes.get("RedrivePolicy")
         return str(msgspec.json.decode(policy)["deadLetterTargetArn"]) if policy else ""
 
 
 class Topic(msgspec.Struct, frozen=True, kw_only=True):
-    """Never change `attributes` or `tags`."""
+    """Describes a topic with all its subscriptions. Never change `attributes` or `tags`."""
 
     account: str
     name: str
@@ -140,11 +140,11 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def storage_id(self) -> int:
-        """The deduplication ids of a FIFO topic are stored under it."""
+        """Returns the id under which the deduplication ids of a FIFO topic are stored."""
         return self.uid << GENERATION_BITS
 
     def as_queue(self) -> Queue:
-        """The topic as the store's deduplication window knows it: a FIFO queue that never has a message."""
+        """Returns the topic as the store's deduplication window knows it: a FIFO queue that never has a message."""
         return Queue(
             account=self.account,
             name=self.name,
@@ -160,7 +160,7 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
         return self.subscriptions[start] if start < end else None
 
     def with_subscription(self, subscription: Subscription) -> Topic:
-        """With this one added, or in place of the one with its id."""
+        """Returns the topic with this subscription added, or in place of the one with its id."""
         return self._splice(subscription.id, subscription)
 
     def without_subscription(self, subscription_id: str) -> Topic:
@@ -170,7 +170,7 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.arn}:{subscription.id}"
 
     def _locate(self, subscription_id: str) -> tuple[int, int]:
-        """Its slice of `subscriptions`, which is empty if there is none."""
+        """Returns the subscription's slice of `subscriptions`, which is empty if there is none."""
         ordered, key = self.subscriptions, attrgetter("id")
         return bisect_left(ordered, subscription_id, key=key), bisect_right(ordered, subscription_id, key=key)
 
@@ -180,7 +180,7 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A message to be published."""
+    """Holds a message to be published."""
 
     message: str
     subject: str | None = None
@@ -195,7 +195,8 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class CopyOutcome(StrEnum):
-    """A webhook's copy is first QUEUED. Then it has one more outcome for each call: RETRIED, or a final one."""
+    """Names what became of one subscriber's copy of a published message. A webhook's copy is first QUEUED. Then it has
+    one more outcome for each call: RETRIED, or a final one."""
 
     DELIVERED = "delivered"
     DEAD_LETTERED = "dead_lettered"
@@ -206,7 +207,7 @@ class CopyOutcome(StrEnum):
 
 
 class Copy(msgspec.Struct, frozen=True, gc=False):
-    """What became of a published message for one matching subscription. If a queue took it, `queue` has it as
+    """Records what became of a published message for one matching subscription. If a queue took it, `queue` has it as
     `message_id`. `reason`: why the subscriber did not take it."""
 
     subscription: Subscription
@@ -217,7 +218,7 @@ class Copy(msgspec.Struct, frozen=True, gc=False):
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """An acknowledged publish. A duplicate has the id and the sequence of the first, and no copies."""
+    """Records an acknowledged publish. A duplicate has the id and the sequence of the first, and no copies."""
 
     notification: Notification
     message_id: str
@@ -228,8 +229,8 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def compare_subscriptions(old: Topic | None, new: Topic) -> dict[str, tuple[Subscription | None, Subscription | None]]:
-    """Those that differ, by id, as they were and as they are. The objects that both topics share at their start and
-    end are not read, so this is cheap if `new` was made from `old` by one change."""
+    """Returns the subscriptions that differ, by id, as they were and as they are. The objects that both topics share at
+    their start and end are not read, so this is cheap if `new` was made from `old` by one change."""
     before, after = old.subscriptions if old else (), new.subscriptions
     shortest = min(len(before), len(after))
     head = _count_shared(before, after, shortest)
@@ -243,16 +244,18 @@ def _count_shared(one: Iterable[object], other: Iterable[object], most: int) -> 
 
 
 def mask_password(url: str) -> str:
-    """The URL as a subscription's `endpoint` has it. It need not be valid or have a scheme; other text stays."""
+    """Returns the URL as a subscription's `endpoint` has it. It need not be valid or have a scheme; other text
+    stays."""
     return _PASSWORD.sub(rf"\g<1>{MASK}@", url)
 
 
 def is_masked(url: str) -> bool:
-    """Whether it has MASK in place of a password."""
+    """Returns whether it has MASK in place of a password."""
     found = _PASSWORD.match(url)
     return found is not None and found[0] == f"{found[1]}{MASK}@"
 
 
 def infer_attributes(name: str) -> dict[str, str]:
-    """The attributes that a topic's name implies in commands and configuration files. CreateTopic infers none."""
+    """Returns the attributes that a topic's name implies in commands and configuration files. CreateTopic infers
+    none."""
     return {"FifoTopic": "true"} if name.endswith(".fifo") else {}

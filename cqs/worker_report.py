@@ -18,6 +18,8 @@ JOBS_MAX = 500
 
 
 class RunningJob(msgspec.Struct, frozen=True):
+    """Describes a job that a worker was running when it made its report."""
+
     pool: str
     task: str
     id: str
@@ -28,7 +30,7 @@ class RunningJob(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """A reader ignores members that it does not know."""
+    """Describes a worker and the jobs that it runs. A reader ignores members that it does not know."""
 
     id: str
     """Random, since containers may share a host name and a process id."""
@@ -44,7 +46,8 @@ class Report(msgspec.Struct, frozen=True):
 
 
 def read_reports(bodies: Iterable[str], pool: str | None = None) -> list[Report]:
-    """The newest report of each worker, by name. With a `pool`, only its workers and its jobs. Skips other bodies."""
+    """Returns the newest report of each worker, by name. With a `pool`, only its workers and its jobs. Skips other
+    bodies."""
     newest: dict[str, Report] = {}
     for body in bodies:
         try:
