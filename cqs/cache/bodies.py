@@ -18,7 +18,7 @@ _WIDE = 3
 
 
 def cost(message: Message) -> int:
-    """Approximate bytes of memory the message takes; the same on every call."""
+    """Estimates the bytes of memory that the message takes. The result is the same on every call."""
     size = len(message.body)
     if not message.body.isascii():
         size *= _WIDE
@@ -29,10 +29,10 @@ def cost(message: Message) -> int:
 
 @dataclass(slots=True)
 class BodyBudget:
-    """One budget for a whole cache; its shards' ledgers take from it and give back."""
+    """Counts the bytes that a memory cache has left for message contents. All its shards share one budget."""
 
     free_bytes: int
 
     def reserve_bytes(self, held_bytes: int) -> int:
-        """A shard that holds so much takes nothing while less than this is free."""
+        """Returns the bytes left to other shards: one that holds `held_bytes` adds no contents while less is free."""
         return (held_bytes + self.free_bytes) // 3

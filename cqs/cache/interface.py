@@ -33,7 +33,7 @@ from cqs.sharding.shard import Shard as Shard
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
-    """Approximate numbers of one shard, for attributes and metrics."""
+    """Holds a shard's approximate message counts and ages, for attributes and metrics."""
 
     ready: int = 0
     in_flight: int = 0
@@ -52,7 +52,7 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class State(StrEnum):
-    """Where a message is."""
+    """Says whether a message can be received, waits for its delay to end, or is held by a receiver."""
 
     READY = "ready"
     DELAYED = "delayed"
@@ -60,8 +60,8 @@ class State(StrEnum):
 
 
 class Entry(msgspec.Struct, gc=False, kw_only=True):
-    """One message as the cache stores it. A backend may keep the object passed to `put` or `fill`, and changes only the
-    fields below the line."""
+    """Describes one message as the cache stores it. A backend may keep the object passed to `put` or `fill`, and
+    changes only the fields below the line."""
 
     address: int
     sent_ms: int
@@ -81,15 +81,15 @@ class Entry(msgspec.Struct, gc=False, kw_only=True):
 
 
 class Page(msgspec.Struct, frozen=True):
-    """`after` gets the next page, None = last page. `afters`: the `after` for a page cut off behind each entry; empty =
-    the entries' addresses."""
+    """Holds one page of a listing of a shard's messages. `after` is the cursor of the next page, or None on the last
+    one. `afters` has the cursor behind each entry; if it is empty, the entries' addresses are those cursors."""
 
     entries: list[Entry]
     after: int | None
     afters: list[int] = []
 
     def after_entry(self, place: int) -> int:
-        """The `after` for a page cut off behind entry number `place`."""
+        """Returns the cursor that continues the listing behind entry number `place`."""
         return self.afters[place] if self.afters else self.entries[place].address
 
 
@@ -97,7 +97,7 @@ RECEIVES_BEFORE_BACK = 3
 
 
 class Residency(StrEnum):
-    """Q.STATE of the CQS paper: whether the shard's messages are in this cache."""
+    """Says whether a shard's messages are in this cache. The CQS paper calls it Q.STATE."""
 
     ABSENT = "absent"
     INITIALIZING = "initializing"
@@ -105,22 +105,25 @@ class Residency(StrEnum):
 
 
 class ShardState(msgspec.Struct, frozen=True):
+    """Says whether a shard is in the cache, and which fill put it there."""
+
     residency: Residency
     epoch: int
     """Random, new for each fill; 0 when absent. A fill page with another epoch is refused."""
 
 
 class Ticket(msgspec.Struct, frozen=True, gc=False):
-    """A claim to a lease: address and receive number, from a receipt handle."""
+    """Identifies one lease on a message, by the address and receive number from a receipt handle."""
 
     address: int
     receive_number: int
 
 
 class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A receive. `request_id` "" = no replay. On a FIFO shard it is the ReceiveRequestAttemptId: a repeat within
-    `replay_ms` returns the same messages and receive numbers and restarts their visibility timeout. If one of them was
-    deleted or changed or has timed out since, it is a new receive. An empty answer is not kept."""
+    """Describes what a receive asks of the cache. An empty `request_id` turns replays off. On a FIFO shard it is the
+    ReceiveRequestAttemptId: a repeat within `replay_ms` returns the same messages and receive numbers and restarts
+    their visibility timeout. If one of them was deleted or changed or has timed out since, it is a new receive. An
+    empty answer is not kept."""
 
     count_max: int
     visibility_ms: int
@@ -138,7 +141,7 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """A message delivered, and its lease."""
+    """Describes a message that a receive has taken, and its lease."""
 
     address: int
     sent_ms: int
@@ -159,7 +162,7 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class Taken(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to a take."""
+    """Holds the result of a take: the messages to deliver, the dead and expired ones, or why there are none."""
 
     received: list[Received]
     dead: list[Received] = []
@@ -182,7 +185,7 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_unfinished(self) -> bool:
-        """It was busy with expired or due messages, so another take may find what this one did not."""
+        """Whether the take was busy with expired or due messages, so that another may find what this one did not."""
         return bool(self.expired) or self.revealed >= REVEALED_MAX
 
 
@@ -192,7 +195,7 @@ DEAD_BATCH_MAX = 100
 
 
 class Outcome(Enum):
-    """The result of a claim to a lease."""
+    """Says whether an operation on a lease took effect, or why it did not."""
 
     DONE = "done"
     GONE = "gone"
@@ -202,8 +205,8 @@ class Outcome(Enum):
 
 
 class Revealed(msgspec.Struct, frozen=True):
-    """Answer of `reveal`: how many messages became ready, which had expired, and when the shard has work next (None =
-    never)."""
+    """Holds the result of `reveal`: how many messages became ready, which had expired, and when the shard has work
+    next, if ever."""
 
     visible: int
     expired: list[int]
@@ -215,8 +218,8 @@ class Revealed(msgspec.Struct, frozen=True):
 
 
 class KeyClaim(msgspec.Struct, frozen=True):
-    """The key that `sequence` stands for (`cqs.pool`), in a zone. `address` wants it, and takes it away from
-    `replaced`; 0 = nobody."""
+    """Asks for the key that `sequence` stands for (`cqs.pool`) in a pool's zone. The message at `address` wants the
+    key, and takes it away from the one at `replaced`. An address of 0 means no message."""
 
     zone: str | None
     sequence: int
@@ -225,8 +228,8 @@ class KeyClaim(msgspec.Struct, frozen=True):
 
 
 class Backlog(msgspec.Struct, frozen=True):
-    """The messages of a pool's tenant or zone. `oldest_ms` is the earliest vesting time of a ready one; for a tenant,
-    in its first zone by name and the SAMPLED_ZONES_MAX that have waited longest for their turn."""
+    """Counts the messages of a pool's tenant or zone. `oldest_ms` is the earliest vesting time of a ready one; for a
+    tenant, in its first zone by name and the SAMPLED_ZONES_MAX that have waited longest for their turn."""
 
     name: str
     ready: int = 0
@@ -236,8 +239,9 @@ class Backlog(msgspec.Struct, frozen=True):
 
 
 class Window(msgspec.Struct, frozen=True):
-    """A partial shard. `capacity`: how many ready messages, and how many hidden ones, a shard should hold while the
-    cache is short of memory; None = it is not."""
+    """Describes a partial shard: the messages in the cache, and the overflow that only the store has. While the cache
+    is short of memory, `capacity` is how many ready messages, and how many hidden ones, a shard should hold; otherwise
+    it is None."""
 
     cached: Counts
     overflow: Overflow
@@ -247,14 +251,14 @@ class Window(msgspec.Struct, frozen=True):
     window's size, or a flood would keep the messages without a group out of the cache, and all that follow them."""
 
     def add_overflow(self) -> Counts:
-        """The counts of the whole shard, which never looks empty."""
+        """Returns the counts of the whole shard, which never looks empty."""
         cached, count = self.cached, max(1, self.overflow.count)
         delayed = min(count, self.overflow.notes.delayed)
         return msgspec.structs.replace(cached, ready=cached.ready + count - delayed, delayed=cached.delayed + delayed)
 
 
 class ShardSummary(msgspec.Struct, frozen=True):
-    """A snapshot of a shard, for people and metrics."""
+    """Holds a snapshot of a shard's state and counts, for people and metrics."""
 
     state: ShardState
     counts: Counts
@@ -283,28 +287,30 @@ class ShardSummary(msgspec.Struct, frozen=True):
 
 
 class QueueCache(Protocol):
-    """The hot state of queue shards. The module's docstring says what holds for every call."""
+    """Tracks which messages of each shard are ready, delayed or in flight, and hands them to receives. The module's
+    docstring says what holds for every call."""
 
     async def state(self, shard: Shard) -> ShardState:
-        """Residency and epoch of the shard."""
+        """Returns the residency and epoch of the shard."""
 
     async def begin_fill(
         self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
     ) -> int | None:
-        """absent → Initializing, with this retention and a new epoch, which is returned; None when another caller is
-        filling or has filled the shard. With `pool` the shard is one until it is dropped. `is_partial`: the fill may
-        end with a `rest`."""
+        """Makes an absent shard Initializing, with this retention, and returns its new epoch. Returns None when another
+        caller is filling or has filled the shard. With `pool`, the shard is a pool until it is dropped. With
+        `is_partial`, the fill may end with a `rest`."""
 
     async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
-        """A token that `fill` accepts in place of the epoch, until the last page or the next top-up, and the overflow.
-        None: the shard is not ready or not partial, or another top-up holds its lease."""
+        """Starts loading more of a partial shard, and returns a token and the overflow. `fill` accepts the token in
+        place of the epoch, until the last page or the next top-up. Returns None if the shard is not ready or not
+        partial, or another top-up holds its lease."""
 
     async def fill(
         self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
     ) -> bool:
         """Adds entries read from the store (ready, delayed or, with a lease, in flight); the last page makes the shard
-        ready. Skips addresses that are known or have been removed. False: the epoch is not this fill's, and nothing was
-        done. Entries come in address order (FIFO: any order, but in sequence if the shard is partial).
+        ready. Skips addresses that are known or have been removed. Returns False if the epoch is not this fill's, and
+        nothing was done. Entries come in address order (FIFO: any order, but in sequence if the shard is partial).
 
         On a partial shard, the last page says what is left: `rest`, or None = nothing. Puts that were skipped meanwhile
         are added to that, and entries that were loaded are taken off its count, unless its start is ids.END. If nothing
@@ -321,16 +327,17 @@ class QueueCache(Protocol):
         The window is larger by `Window.grouped`."""
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        """ready → in flight, at most `count_max`; counts and numbers each receive. With `visibility_ms` 0 the messages
-        are counted and become ready again at once.
+        """Puts up to `count_max` ready messages in flight and returns them; counts and numbers each receive. With
+        `visibility_ms` 0 the messages are counted and become ready again at once.
 
         A FIFO shard with delayed messages first reveals what is due, or one that was put after its delay would
         overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken."""
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
-        """Those of a queue's shards on which this take would do or report something, or that can't be reached, in their
-        order; True for one that would replay the request. On the others, the take would come back empty; a waiting
-        request is registered there as it would be. One step for each cache server; takes nothing."""
+        """Finds those of a queue's shards on which this take would do or report something, or that can't be reached.
+        They are returned in their order, with True for one that would replay the request. On the others, the take would
+        come back empty; a waiting request is registered there as it would be. One step for each cache server; takes
+        nothing."""
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
         """Changes when an in-flight message becomes visible; `until_ms` ≤ now makes it ready at once. On a standard
@@ -343,8 +350,8 @@ class QueueCache(Protocol):
         still `number`, and for a delayed message or a FIFO shard. Later takes get higher numbers than the lease's."""
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
-        """For each ticket: DONE when it is the current lease, which is then extended to at least `hold_ms` from now, so
-        that it can't expire while a delete is on its way to the store. FIFO deletes call this first."""
+        """Checks each ticket, and returns DONE for a current lease. Such a lease is extended to at least `hold_ms` from
+        now, so that it can't expire while a delete is on its way to the store. FIFO deletes call this first."""
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
         """Undoes a take whose answer reached nobody: the messages are ready again in their old place, and the receive
@@ -353,66 +360,69 @@ class QueueCache(Protocol):
     async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
         """Records that a pop is about to delete these messages. While their leases last, they outlive an abandoned fill
         and a drop with `keeps_pops`: `lookup` and `remove` find them in the absent shard, `give_back` forgets them
-        there, and the next fill begins with them in flight. False: the shard is not ready or one of the leases is not
-        current, and nothing was done."""
+        there, and the next fill begins with them in flight. Returns False if the shard is not ready or one of the
+        leases is not current, and nothing was done."""
 
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         """Removes messages in any state, and leaves a tombstone for TOMBSTONE_MS so that a fill page or a sweep read
         earlier can't bring them back. Returns how many were known."""
 
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
-        """Those that a tombstone keeps out of the shard."""
+        """Returns the addresses that a tombstone keeps out of the shard."""
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
-        """Due in-flight and delayed messages → ready; drops messages past their retention from the head of the ready
-        ones. Touches at most `limit` messages; the cost depends only on what is due."""
+        """Makes in-flight and delayed messages ready that are due, and drops messages past their retention from the
+        head of the ready ones. Touches at most `limit` messages; the cost depends only on what is due."""
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         """Makes every delayed message of a FIFO shard visible at its sent time + `delay_ms`: there, a changed
         DelaySeconds applies to messages already sent (SQS)."""
 
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        """Messages in one state with addresses above `after`, in address order; changes and counts nothing."""
+        """Lists the messages in one state with addresses above `after`, in address order; changes and counts
+        nothing."""
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        """Like `peek`, but in Redis its cost does not grow with the shard: looks at up to `limit` positions, any of
-        which may be empty, roughly in delivery order. Messages that move to the front meanwhile may be seen twice.
-        `after` must come from an earlier page."""
+        """Lists messages like `peek`, at a cost in Redis that does not grow with the shard. It looks at up to `limit`
+        positions, any of which may be empty, roughly in delivery order. Messages that move to the front meanwhile may
+        be seen twice. `after` must come from an earlier page."""
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
-        """What the cache holds for each message, in any state; None = not here. Do not modify the entries."""
+        """Returns the entry of each message, in any state, or None for one that the cache lacks. Do not modify the
+        entries."""
 
     async def counts(self, shard: Shard) -> Counts:
-        """The shard's counts; zeros when absent."""
+        """Returns the shard's counts; zeros when absent."""
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        """State and counts of each shard, in order, with one call per cache server and SURVEYED_MAX shards. Shards are
-        not seen at the same moment. None = its server can't be reached; raises CacheUnavailable when no server can."""
+        """Returns the state and counts of each shard, in order, or None for one whose server can't be reached. It makes
+        one call per cache server and SURVEYED_MAX shards, so shards are not seen at the same moment. Raises
+        CacheUnavailable when no server can be reached."""
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
         """Forgets the shard (purged, deleted, or to be refilled): it is absent afterwards. `keeps_pops` is for a
         refill (see `register_pop`). It must be off if another cache may have served the shard, and popped the same."""
 
     async def vesting(self, limit: int) -> list[Shard]:
-        """Shards that have work for `reveal` now. Each is leased for VESTING_LEASE_MS, so that another node takes over
-        if this one dies."""
+        """Returns shards that have work for `reveal` now. Each is leased for VESTING_LEASE_MS, so that another node
+        takes over if this one dies."""
 
     async def vesting_wait_ms(self) -> int | None:
-        """How long `vesting` will find nothing unless new work comes, by the cache's own clock; None = for ever. It
-        may be too short, since work may have been cancelled; so it costs less than `next_vesting_ms`."""
+        """Returns how long `vesting` will find nothing unless new work comes, by the cache's own clock; None means for
+        ever. It may be too short, since work may have been cancelled; so it costs less than `next_vesting_ms`."""
 
     async def next_vesting_ms(self) -> int | None:
-        """When the next shard will have work; None = never, as far as the cache knows."""
+        """Returns when the next shard will have work; None means never, as far as the cache knows."""
 
     async def configure(self, shard: Shard, pool: Pool | None) -> bool:
         """Gives a pool these settings, unless it has newer ones. New default limits reach REOFFERED_MAX zones with
-        messages in flight at once, and the others at their next change. False: the shard is a pool and `pool` is None,
-        or the reverse; it must be dropped."""
+        messages in flight at once, and the others at their next change. Returns False if the shard is a pool and `pool`
+        is None, or the reverse; it must be dropped."""
 
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
         """Grants each claim (at least one) whose key is free, in order, and returns the address that has each key then;
-        0 = none. A key is taken while its message is in the shard, and before that for RESERVATION_MS. None: the shard
-        is not a ready, whole pool."""
+        0 = none. A key is taken while its message is in the shard, and before that for RESERVATION_MS. Returns None if
+        the shard is not a ready, whole pool."""
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         """Makes a message of a pool delayed until then. With a current lease: that ends, the time of the first receive
@@ -422,14 +432,14 @@ class QueueCache(Protocol):
     async def list_backlogs(
         self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
     ) -> list[Backlog]:
-        """The selected zones of a pool that have messages, or their tenants, by tenant and name from above `after`.
-        The cost depends on `limit` alone."""
+        """Returns the selected zones of a pool that have messages, or their tenants, by tenant and name from above
+        `after`. The cost depends on `limit` alone."""
 
     async def scan_zones(
         self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
     ) -> list[bytes]:
-        """The positions of a pool's messages in the selected zones, state by state and zone by zone, from above the
-        position `after`. A position ends with its message's address, in 16 bytes."""
+        """Returns the positions of a pool's messages in the selected zones, state by state and zone by zone, from above
+        the position `after`. A position ends with its message's address, in 16 bytes."""
 
 
 CONTENT_BYTES_MAX = 16_384
@@ -448,7 +458,7 @@ VESTING_LEASE_MS = 5_000
 
 
 class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
-    """None = the server did not answer."""
+    """Describes a cache server's health and memory. Its figures are None if the server did not answer."""
 
     problems: tuple[str, ...] = ()
     """What is wrong with the server, in words."""

@@ -1,4 +1,5 @@
-"""Long polling. The rule that prevents lost wake-ups: register FIRST, then look, then sleep.
+"""Lets receives wait for messages (long polling), and wakes them. The rule that prevents lost wake-ups: register FIRST,
+then look, then sleep.
 
     receiver                     sender                     without the rule
     ────────                     ──────                     ────────────────
@@ -47,7 +48,7 @@ DRAINING_WAIT_MS = 1_000
 
 
 class Waiter:
-    """One waiting receive: an event that can be set repeatedly, without a task of its own."""
+    """Represents one waiting receive, as an event that can be set repeatedly. It has no task of its own."""
 
     __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken", "on_interrupt", "shard")
 
@@ -65,7 +66,7 @@ class Waiter:
 
     @property
     def is_idle(self) -> bool:
-        """It waits, and nothing has interrupted it."""
+        """Whether the receive waits, and nothing has interrupted it."""
         return self.on_interrupt is not None or (self._future is not None and not self._future.done())
 
     async def wait(self, timeout_s: float) -> bool:
@@ -91,7 +92,7 @@ class Waiter:
         self.interrupt()
 
     def end(self) -> None:
-        """It waits no longer, now or later: its queue or its client is gone, or the node hands its receivers over."""
+        """Ends this wait and all later ones: the queue or the client is gone, or the node hands its receivers over."""
         self.is_over = True
         self.interrupt()
 
@@ -141,9 +142,9 @@ class _Watch:
 
 
 class Reservation:
-    """Waiters that a call has reserved, see `cqs.cache.wakeups`. Until it is released, other wake-ups for the queue
-    leave that many asleep and are passed on. On release, wake-ups passed on meanwhile wake waiters that the call did
-    not need, since there may have been no other waiters."""
+    """Sets waiters aside for a cache call that will wake them (`cqs.cache.wakeups`). Until it is released, other
+    wake-ups for the queue leave that many asleep and are passed on. On release, wake-ups passed on meanwhile wake
+    waiters that the call did not need, since there may have been no other waiters."""
 
     __slots__ = ("_queue", "_shard", "count")
 
@@ -154,7 +155,7 @@ class Reservation:
         queue.reserving.append(shard)
 
     def release(self) -> None:
-        """Call once."""
+        """Ends the reservation. Call it once."""
         queue = self._queue
         queue.reserved -= self.count
         queue.reserving.remove(self._shard)
@@ -166,7 +167,7 @@ class Reservation:
 
 
 class Waiters:
-    """All waiting receives of this node, by queue uid."""
+    """Keeps this node's waiting receives by queue uid, and wakes them in the order in which they fell asleep."""
 
     def __init__(self, account_max: int | None = None) -> None:
         """`account_max`: how many receives of one account may wait at the same time."""
@@ -187,11 +188,12 @@ class Waiters:
         return bool(self._queues)
 
     def queues(self) -> set[int]:
-        """The uids of queues with receives that wait or watch."""
+        """Returns the uids of queues with receives that wait or watch."""
         return {*self._queues, *self._watches}
 
     def is_idle(self) -> bool:
-        """Whether no long poll looks for messages or is about to. One that was parked looks without a waiter."""
+        """Returns whether no long poll looks for messages or is about to. One that was parked looks without a
+        waiter."""
         return not self._watches and all(waiter.is_idle for queue in self._queues.values() for waiter in queue.waiters)
 
     def count(self, queue_uid: int) -> int:
@@ -199,23 +201,24 @@ class Waiters:
         return 0 if queue is None else len(queue.waiters)
 
     def asleep(self, queue_uid: int) -> int:
-        """How many of the queue's waiters have not been woken."""
+        """Returns how many of the queue's waiters have not been woken."""
         queue = self._queues.get(queue_uid)
         return 0 if queue is None else len(queue.asleep)
 
     def has_idle(self, queue_uid: int) -> bool:
-        """Whether one of the queue's waiters has found nothing, and sleeps."""
+        """Returns whether one of the queue's waiters has found nothing, and sleeps."""
         queue = self._queues.get(queue_uid)
         return queue is not None and any(waiter.is_idle for waiter in queue.asleep)
 
     def watch(self, queue_uid: int) -> int:
-        """Call before a first look. Returns the mark for `unwatch`, which must follow once."""
+        """Starts counting wake-ups that find no waiter; call it before a receive's first look. Returns the mark for
+        `unwatch`, which must follow once."""
         watch = self._watches[queue_uid]
         watch.looks += 1
         return watch.missed
 
     def unwatch(self, queue_uid: int, mark: int) -> bool:
-        """Whether a waiter that had registered in place of `watch` could have been woken."""
+        """Ends a `watch`, and returns whether a waiter that had registered in its place could have been woken."""
         watch = self._watches[queue_uid]
         watch.looks -= 1
         if not watch.looks:
@@ -227,8 +230,8 @@ class Waiters:
             self._watches[queue_uid].missed += 1
 
     def register(self, queue_uid: int, account: str = "") -> Waiter:
-        """`account`: the account of the receive. Raises RequestThrottled if too many receives of the account wait
-        already."""
+        """Adds a waiter to the queue for a receive of `account`, and returns it. Raises RequestThrottled if too many
+        receives of the account wait already."""
         if self._account_max is not None and self._by_account[account] >= self._account_max:
             raise RequestThrottled(
                 f"Rate exceeded: {counted(self._account_max, 'receive')} of account {account} "
@@ -242,14 +245,15 @@ class Waiters:
         return waiter
 
     def retire(self, queue_uid: int, waiter: Waiter) -> None:
-        """Its wait is over: it looks one last time, and later messages are for others."""
+        """Gives no more wake-ups to a waiter whose time is up. It looks one last time, and later messages are for
+        others."""
         queue = self._queues.get(queue_uid)
         if queue is not None:
             queue.asleep.pop(waiter, None)
 
     def leave(self, queue_uid: int, waiter: Waiter) -> set[int]:
-        """Idempotent. Its unused wake-up, `is_woken`, must be passed on. So must one that a call has reserved it for:
-        if the calls now have too few waiters, returns their shards, where a wake-up is for others."""
+        """Removes a waiter. Idempotent. The caller must pass on its unused wake-up (`is_woken`). If calls have now
+        reserved more waiters than are left, returns their shards, for which a wake-up must be passed on too."""
         queue = self._queues.get(queue_uid)
         if queue is None or waiter not in queue.waiters:
             return set()
@@ -279,7 +283,7 @@ class Waiters:
         return Reservation(queue, count, shard) if queue is not None and count else None
 
     def wake_spare(self, queue_uid: int, count: int, shard: int | None = None) -> int:
-        """As `wake`, but skips waiters that a call has reserved."""
+        """Wakes up to `count` waiters that no call has reserved; returns how many."""
         queue = self._queues.get(queue_uid)
         woken = 0 if queue is None else queue.wake(min(count, queue.spare), shard)
         if woken < count:
@@ -289,35 +293,34 @@ class Waiters:
         return woken
 
     def wake_all(self, queue_uid: int) -> None:
-        """The queue was changed or refilled: all waiters look again."""
+        """Makes all waiters of a queue look again, for example after it was changed or refilled."""
         self.wake(queue_uid, self.count(queue_uid))
         self._miss(queue_uid)
 
     def end_queue(self, queue_uid: int) -> None:
-        """The queue is gone: its waiters stop looking."""
+        """Ends the waits of all receives on a queue that is gone."""
         self.ready_shards.forget(queue_uid)
         queue = self._queues.get(queue_uid)
         for waiter in list(queue.waiters) if queue is not None else ():
             waiter.end()
 
     def drain(self) -> None:
-        """An operator takes the node out of service: all waiters are answered now, and later receives wait for
-        DRAINING_WAIT_MS at most. Not 0, or clients that no load balancer moves away would poll in a busy loop.
-        Idempotent."""
+        """Answers all waiters now, and limits later waits to DRAINING_WAIT_MS, for a node that is taken out of service.
+        Not 0, or clients that no load balancer moves away would poll in a busy loop. Idempotent."""
         self.is_draining = True
         for queue_uid in list(self._queues):
             self.end_queue(queue_uid)
 
     def resume(self) -> None:
-        """The node is back in service. Idempotent."""
+        """Lets receives wait for their full time again after a `drain`. Idempotent."""
         self.is_draining = False
 
     def limit_wait_ms(self, wanted_ms: int) -> int:
-        """How long a receive that asks for `wanted_ms` may wait now."""
+        """Returns how long a receive that asks for `wanted_ms` may wait now."""
         return min(wanted_ms, DRAINING_WAIT_MS) if self.is_draining else wanted_ms
 
     def end_all(self) -> None:
-        """The server stops: all waiters are answered now, and later receives do not wait."""
+        """Answers all waiters now and keeps later receives from waiting, for a server that stops."""
         self._is_closed = True
         for queue_uid in list(self._queues):
             self.end_queue(queue_uid)

@@ -25,8 +25,8 @@ CAPACITY_MIN = 50
 
 
 class Deferred(msgspec.Struct, frozen=True, kw_only=True):
-    """The messages that one pass along the store has left out, since they could not be delivered yet. Their addresses
-    lie from `start` to below `end`."""
+    """Describes the messages that one pass along the store has left out, since they could not be delivered yet. Their
+    addresses lie from `start` to below `end`."""
 
     start: int = ids.END
     end: int = 0
@@ -39,7 +39,7 @@ class Deferred(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notes(msgspec.Struct, frozen=True, kw_only=True):
-    """What one top-up leaves for the next. The cache only keeps it."""
+    """Holds what one top-up leaves for the next. The cache only keeps it."""
 
     deferred: Deferred | None = None
     delayed: int = 0
@@ -51,7 +51,8 @@ class Notes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Overflow(msgspec.Struct, frozen=True, kw_only=True):
-    """Below `start`, only deferred messages are missing in the cache. `count` is about how many are missing in all."""
+    """Describes the messages of a shard that are only in the store. Below `start`, only deferred messages are missing
+    in the cache. `count` is about how many are missing in all."""
 
     start: int = 0
     count: int = 0
@@ -59,5 +60,5 @@ class Overflow(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def lowest(self) -> int:
-        """No message below this address is missing."""
+        """The address below which no message is missing."""
         return min(self.start, self.notes.deferred.start) if self.notes.deferred else self.start

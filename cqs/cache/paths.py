@@ -31,7 +31,7 @@ def encode_key(zone: str | None, sequence: int) -> bytes:
 
 
 def encode_selection(selection: Selection) -> bytes:
-    """What the paths of the selected zones, and of no others, begin with."""
+    """Returns what the paths of the selected zones, and of no others, begin with."""
     starts = [selection.prefix.replace("/", "\0/", 1).encode()]
     if selection.tenant is not None:
         starts.append(encode_tenant(selection.tenant))
@@ -42,17 +42,17 @@ def encode_selection(selection: Selection) -> bytes:
 
 
 def encode_after(name: str | None, *, is_zone: bool) -> bytes:
-    """Where a listing continues that has reached this tenant or zone; None = at the start."""
+    """Returns where a listing continues that has reached this tenant or zone; None means at the start."""
     return b"" if name is None else (encode_zone(name) if is_zone else encode_tenant(name)) + END
 
 
 def cut_tenant(item: bytes) -> bytes:
-    """The tenant's path at the start of a set's item."""
+    """Returns the tenant's path at the start of a set's item."""
     return item[: item.index(0) + 1]
 
 
 def cut_zone(item: bytes) -> bytes:
-    """The zone's path at the start of a set's item."""
+    """Returns the zone's path at the start of a set's item."""
     return item[: item.index(0, item.index(0) + 1) + 1]
 
 

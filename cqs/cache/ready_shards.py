@@ -23,13 +23,14 @@ class _Turns:
 
 
 class ReadyShards:
-    """By queue uid; only queues with a layout have an entry."""
+    """Remembers which shards of a queue probably have messages, and gives them to receives in turn. Only queues with a
+    layout have an entry."""
 
     def __init__(self) -> None:
         self._queues: dict[int, _Turns] = {}
 
     def add(self, shard: Queue) -> None:
-        """It keeps its turn, if it has one."""
+        """Records that the shard probably has messages. It keeps its turn, if it has one."""
         if shard.layout is not None:
             self._get(shard).numbers.setdefault(shard.shard)
 
@@ -37,7 +38,7 @@ class ReadyShards:
         self._get(shard).numbers.pop(shard.shard, None)
 
     def pick(self, queue: Queue) -> int | None:
-        """The shard whose turn it is. None: the cache must be asked."""
+        """Returns the number of the shard whose turn it is, or None if the cache must be asked."""
         turns = self._get(queue)
         if not turns.numbers or (turns.picks >= REFRESH_PICKS and len(turns.numbers) < queue.readable_count):
             return None
@@ -48,7 +49,7 @@ class ReadyShards:
         return number
 
     def list_in_turn(self, queue: Queue) -> list[int]:
-        """All readable shards, in the order in which to ask them: first those that wait for their turn."""
+        """Returns all readable shards, in the order in which to ask them: first those that wait for their turn."""
         turns, count = self._get(queue), queue.readable_count
         turns.picks, turns.refreshes = 0, turns.refreshes + 1
         rotated = [(turns.refreshes + offset) % count for offset in range(count)]
@@ -61,7 +62,7 @@ class ReadyShards:
         self._get(queue).empty_s = -math.inf if at_s is None else at_s
 
     def get_empty_s(self, queue: Queue) -> float:
-        """When a long poll last found every shard empty; long ago, if it could not tell."""
+        """Returns when a long poll last found every shard empty; long ago, if it could not tell."""
         return self._get(queue).empty_s
 
     def forget(self, queue_uid: int) -> None:

@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 
 class RoutedCache:
-    """A `QueueCache`."""
+    """Implements `QueueCache` over several servers, by passing each call to the one that holds its shard."""
 
     def __init__(self, router: Router) -> None:
         self._router = router
@@ -181,7 +181,8 @@ class RoutedCache:
         return [shard for part in parts for shard in part]
 
     async def _find_vesting(self, server: CacheServer, limit: int) -> list[Shard]:
-        """Drops what is left of earlier terms, which would be due again and again."""
+        """Returns the server's shards that have work now. Drops what is left of earlier terms, which would be due again
+        and again."""
         shards = []
         for found in await server.cache.vesting(limit):
             shard = Shard(found.storage_id, found.is_fifo, found.number)
@@ -204,7 +205,7 @@ class RoutedCache:
         return min((time for time in times if time is not None), default=None)
 
     def _split_by_server(self, shards: Sequence[Shard]) -> dict[CacheServer, dict[Shard, Shard]]:
-        """Each server's shards, and what it calls them. Leaves out those that the router refuses."""
+        """Returns each server's shards, and what it calls them. Leaves out those that the router refuses."""
         by_server: dict[CacheServer, dict[Shard, Shard]] = {}
         for shard in shards:
             with contextlib.suppress(CacheUnavailable):
@@ -213,7 +214,7 @@ class RoutedCache:
         return by_server
 
     def _list_serving(self) -> list[CacheServer]:
-        """The servers that are in. Raises CacheUnavailable."""
+        """Returns the servers that are in. Raises CacheUnavailable."""
         if self._router.refusal:
             raise CacheUnavailable(f"Redis: {self._router.refusal}")
         servers = self._router.servers
@@ -221,7 +222,7 @@ class RoutedCache:
 
 
 class RoutedWakeups:
-    """`Wakeups`."""
+    """Implements `Wakeups` over several servers, by passing each call to the one that holds its shard."""
 
     def __init__(self, router: Router) -> None:
         self._router = router
@@ -245,7 +246,7 @@ class RoutedWakeups:
 
 
 async def _gather_reached(calls: Iterable[Awaitable[T]]) -> list[T]:
-    """The answers of the servers that can be reached. Raises CacheUnavailable when none can."""
+    """Returns the answers of the servers that can be reached. Raises CacheUnavailable when none can."""
     answers = await asyncio.gather(*calls, return_exceptions=True)
     failures = [answer for answer in answers if isinstance(answer, BaseException)]
     for failure in failures:

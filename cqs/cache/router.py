@@ -32,7 +32,7 @@ _OUT = "is out: its queues are served by the other servers"
 
 
 class Place(NamedTuple):
-    """Where a shard lives. `shard` is what the server calls it: it has the term."""
+    """Says on which server a shard lives. `shard` includes the term, as that server's keys do."""
 
     server: CacheServer
     shard: Shard
@@ -40,7 +40,8 @@ class Place(NamedTuple):
 
 
 class Router:
-    """Belongs to one event loop. Until it is told otherwise, it uses the configured list without a time limit."""
+    """Finds the cache server of each shard, and refuses calls while another node may serve it elsewhere. Belongs to one
+    event loop. Until it is told otherwise, it uses the configured list without a time limit."""
 
     def __init__(self, connector: Connector, clock: Clock, configured: ServerList) -> None:
         self.connector = connector
@@ -68,12 +69,12 @@ class Router:
 
     @property
     def is_settled(self) -> bool:
-        """No shard is moving, and each server has been tried."""
+        """Whether no shard is moving, and each server has been tried."""
         return self._settled >= self.list.newest_term and not self._starting
 
     @property
     def is_leased(self) -> bool:
-        """No other node can have moved a shard without this one."""
+        """Whether no other node can have moved a shard without this one."""
         return self._now_s() < self._until_s
 
     async def start(self) -> None:
@@ -81,7 +82,7 @@ class Router:
         await asyncio.gather(*(server.start() for server in self._connected.values()))
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Closes the connections to all servers. Idempotent."""
         for task in self._starting:
             task.cancel()
         await asyncio.gather(*(server.close() for server in self._connected.values()))
@@ -94,11 +95,11 @@ class Router:
             server.wakeups.attach(sleepers)
 
     def locate(self, shard: Shard) -> Place:
-        """The shard's place, whether or not it may be used now."""
+        """Returns the shard's place, whether or not it may be used now."""
         return self._places.get(shard) or self._find(shard)
 
     def route(self, shard: Shard) -> Place:
-        """The shard's place, for a call that begins now. Raises CacheUnavailable."""
+        """Returns the shard's place, for a call that begins now. Raises CacheUnavailable."""
         place = self._places.get(shard) or self._find(shard)
         if self.refusal:
             raise CacheUnavailable(f"Redis {place.name}: {self.refusal}")
@@ -122,7 +123,7 @@ class Router:
             self._pins -= 1
 
     async def change(self, servers: ServerList) -> None:
-        """As `use`, once the calls that are pinned have ended; does nothing if the list is not the newest by then."""
+        """Switches to this list once the pinned calls have ended; does nothing if it is not the newest by then."""
         until_s = self._now_s() + PINNED_S
         self._changes += 1
         try:
@@ -134,7 +135,8 @@ class Router:
             self.use(servers)
 
     def use(self, servers: ServerList) -> None:
-        """Gives up at once the places that this list changes. Receives that wait there look again."""
+        """Switches to this list at once, and gives up the places that it changes. Receives that wait there look
+        again."""
         before, self.list = self.list, servers
         for name, listed in servers.listed.items():
             known = before.listed.get(name)
@@ -149,11 +151,12 @@ class Router:
             self._sleepers.wake_first(lambda shard: before.place(shard) != servers.place(shard))
 
     def renew(self, until_s: float) -> None:
-        """No other node takes this one for dead before then, by the monotonic clock."""
+        """Extends the lease on the list: no other node takes this one for dead before `until_s`, by the monotonic
+        clock."""
         self._until_s, self.is_store_failing = until_s, False
 
     def settle(self, revision: int) -> None:
-        """No live node uses a list older than this."""
+        """Records that no live node uses a list older than `revision`, so shards that it moved may be served again."""
         self._settled = max(self._settled, revision)
         if self._settled >= self.list.newest_term:
             self._free_former_places()
@@ -168,15 +171,15 @@ class Router:
             _keep(self._closing, _drop([place for place in left if place.server.is_reached]))
 
     def list_lost(self) -> list[str]:
-        """Names of the servers that this node can't use now."""
+        """Returns the names of the servers that this node can't use now."""
         return [name for name, server in self.servers.items() if self.refusal or not server.is_reached]
 
     def list_short(self) -> list[str]:
-        """Names of the servers that have no memory left, or hardly any."""
+        """Returns the names of the servers that have no memory left, or hardly any."""
         return [name for name, server in self.servers.items() if server.is_short]
 
     def count_troubled(self) -> int:
-        """How many servers that are in can't (fully) serve their shards."""
+        """Returns how many servers that are in can't (fully) serve their shards."""
         return sum(bool(self.refusal or self._connected[name].trouble) for name in self.list.select(ServerState.IN))
 
     @property
@@ -185,7 +188,8 @@ class Router:
         return {name: server.run_id for name, server in self.servers.items() if server.run_id}
 
     async def read_reports(self) -> dict[str, ServerReport]:
-        """The status of each server, queried concurrently. To be out is no problem of one that is being added."""
+        """Returns the status of each server, queried concurrently. Being out counts as a problem, except for a server
+        that is being added."""
         servers, out = self.servers, self.list.select(ServerState.OUT)
         reports = {}
         for name, report in zip(
@@ -216,7 +220,7 @@ def _keep(tasks: set[asyncio.Task[None]], work: Coroutine[object, object, None])
 
 
 async def _drop(places: list[Place]) -> None:
-    """What is not dropped expires."""
+    """Drops shards from their former servers. What is not dropped expires."""
     for place in places:
         with contextlib.suppress(CacheUnavailable):
             await place.server.cache.drop(place.shard)

@@ -12,7 +12,7 @@ from cqs.sharding.shard import Shard
 
 
 class CacheServer(Protocol):
-    """One node's connections to one server."""
+    """Gives one node the cache, the wake-ups and the health of one server."""
 
     @property
     def cache(self) -> QueueCache: ...
@@ -44,23 +44,23 @@ class CacheServer(Protocol):
         """Connects; returns after one attempt and keeps retrying."""
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Closes its connections. Idempotent."""
 
     async def report(self) -> ServerReport:
-        """The server's current status; never raises."""
+        """Returns the server's current status; never raises."""
 
     def keep_from(self, run_id: str) -> None:
-        """Older nodes reach this process by the server's name, so no other may be used; "" = any may."""
+        """Allows only the process with this run id, which older nodes reach by the server's name; "" allows any."""
 
     def doubt(self, run_id: str) -> None:
-        """Newer nodes reach this process by the server's name: reconnects once if it is another."""
+        """Reconnects once unless it reaches this process, which newer nodes reach by the server's name."""
 
 
 class Connector(Protocol):
-    """Makes the servers of one backend."""
+    """Parses the addresses of one backend's cache servers, and builds the connections to them."""
 
     def parse(self, address: str) -> ListedServer:
-        """The server that an operator's address means. Raises InvalidParameterValue."""
+        """Returns the server that an operator's address means. Raises InvalidParameterValue."""
 
     def connect(self, server: ListedServer, holds: Callable[[Shard], bool]) -> CacheServer:
-        """The server, not started yet. `holds`: whether a shard lives on it now."""
+        """Returns the server, not started yet. `holds`: whether a shard lives on it now."""

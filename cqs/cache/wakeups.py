@@ -36,8 +36,8 @@ from cqs.sharding.shard import Shard
 
 
 class Reservation(Protocol):
-    """Sleeping receives of this node, reserved for one call: the call wakes them with the messages it made ready, and
-    other nodes are not notified of that many messages."""
+    """Holds sleeping receives of this node, reserved for one call: the call wakes them with the messages it made ready,
+    and other nodes are not notified of that many messages."""
 
     @property
     def count(self) -> int:
@@ -48,10 +48,10 @@ class Reservation(Protocol):
 
 
 class ShardWaiters(Protocol):
-    """The waiting receives of this node. No method blocks or raises."""
+    """Lets a cache count, reserve and wake this node's waiting receives, by shard. No method blocks or raises."""
 
     def asleep(self, shard: Shard) -> int:
-        """How many receives wait for the shard and have not been woken."""
+        """Returns how many receives wait for the shard and have not been woken."""
 
     def reserve(self, shard: Shard, count_max: int) -> Reservation | None:
         """Reserves up to `count_max` sleeping receives that no other call has reserved; None when there are none."""
@@ -60,14 +60,14 @@ class ShardWaiters(Protocol):
         """Wakes up to `count` receives that no call has reserved, longest waiting first; returns how many."""
 
     def wake_all(self, shard: Shard) -> None:
-        """The shard has been replaced, or no longer notifies this node: every waiting receive looks again."""
+        """Makes every waiting receive look again, since the shard has been replaced or no longer notifies this node."""
 
     def wake_first(self, is_meant: Callable[[Shard], bool]) -> None:
         """Wakes the first receive of each shard for which `is_meant` is true, because a notification may have been
         missed. If it finds a message, it wakes the next one."""
 
     def end(self, queue_uid: int) -> None:
-        """Another node reports that the queue is deleted: its receives end."""
+        """Ends the receives of a queue that another node has deleted."""
 
 
 class Wakeups(Protocol):
@@ -78,18 +78,18 @@ class Wakeups(Protocol):
         """Sets the receives to wake. Called once, before any receive waits."""
 
     def is_subscribed(self, shard: Shard) -> bool:
-        """Whether notifications reach this node now; if not, its waiting receives must poll."""
+        """Returns whether notifications reach this node now; if not, its waiting receives must poll."""
 
     def forward(self, shard: Shard, count: int) -> None:
         """Passes on `count` wake-ups that found nobody here to other nodes with waiting receives, if any. Returns at
         once."""
 
     def end(self, shard: Shard, queue_uid: int) -> None:
-        """The queue of the shard is deleted: every node ends its receives. Returns at once."""
+        """Tells every node to end its receives on a queue that was deleted. Returns at once."""
 
 
 class LocalWakeups:
-    """The memory cache's `Wakeups`: every receive waits in this process, which wakes it directly."""
+    """Implements `Wakeups` for the memory cache by doing nothing: this process wakes all receives directly."""
 
     def attach(self, sleepers: ShardWaiters) -> None:
         """Nothing to notify."""

@@ -52,7 +52,8 @@ _FREE_BATCH = 10_000
 
 
 class MemoryCache:
-    """`QueueCache` in this process. `body_budget_bytes` limits the message contents kept, across all shards."""
+    """Implements `QueueCache` in this process's memory. `body_budget_bytes` limits the message contents kept, across
+    all shards."""
 
     def __init__(self, clock: Clock, rng: random.Random, body_budget_bytes: int) -> None:
         self._clock = clock
@@ -195,7 +196,7 @@ class MemoryCache:
         return Page([], None) if held is None else await held.peek(state, after, limit)
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        """In address order, like `peek`: scanning memory is fast, and one look at everything beats several."""
+        """Lists in address order, like `peek`: scanning memory is fast, and one look at everything beats several."""
         return await self.peek(shard, state, after, limit)
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:

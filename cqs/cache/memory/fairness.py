@@ -42,12 +42,12 @@ class BusyMeter:
         self._earlier_ms = 0
 
     def change(self, by: int, now_ms: int) -> None:
-        """From now on, `by` more (if negative, fewer) messages are in flight."""
+        """Adds `by`, which may be negative, to the number of messages in flight."""
         self._settle(now_ms)
         self.in_flight += by
 
     def busy_ms(self, now_ms: int) -> float:
-        """Processing time of the last five minutes."""
+        """Returns the processing time of the last five minutes."""
         self._settle(now_ms)
         past = min(1.0, max(0.0, now_ms / WINDOW_MS - self._window))
         return self._busy_ms + self._earlier_ms * (1.0 - past)
@@ -67,7 +67,8 @@ class BusyMeter:
 
 
 def is_noisy(own: BusyMeter, total: BusyMeter, *, backlog: int, now_ms: int) -> bool:
-    """Whether the tenant with meter `own` and `backlog` ready messages is noisy in a queue with meter `total`."""
+    """Returns whether the tenant with meter `own` and `backlog` ready messages is noisy in a queue with meter
+    `total`."""
     if backlog == 0:
         return False
     if own.in_flight >= NOISY_IN_FLIGHT_MIN and own.in_flight > NOISY_SHARE * total.in_flight:
@@ -81,7 +82,7 @@ _READY = State.READY
 
 
 class Tenant:
-    """Load and parked queue of one message group (tenant)."""
+    """Holds the load of one message group, and its messages that were parked while it was noisy."""
 
     __slots__ = ("backlog", "meter", "name", "parked")
 
@@ -92,7 +93,7 @@ class Tenant:
         self.parked: deque[Entry] | None = None
 
     def head(self) -> Entry | None:
-        """The first message of the parked queue."""
+        """Returns the first message of the parked queue."""
         parked = self.parked
         while parked and parked[0].state is not _READY:
             parked.popleft()
@@ -100,7 +101,8 @@ class Tenant:
 
 
 class Tenants:
-    """All tenants of a shard. A message without a group counts only towards the totals."""
+    """Tracks the load of a shard's tenants, and parks the messages of noisy ones so that others go first. A message
+    without a group counts only towards the totals."""
 
     __slots__ = ("_backlogged", "_by_name", "_now_ms", "_parked", "_prune_at", "_seen_noisy", "_total", "_ungrouped")
 
@@ -120,7 +122,7 @@ class Tenants:
         return self._ungrouped
 
     def arrived(self, entry: Entry) -> None:
-        """The message has become ready."""
+        """Records that the message has become ready."""
         if entry.group is None:
             self._ungrouped += 1
             return
@@ -129,7 +131,7 @@ class Tenants:
         tenant.backlog += 1
 
     def departed(self, entry: Entry) -> None:
-        """The message is about to be in flight."""
+        """Records that the message is about to be in flight."""
         if entry.group is None:
             self._ungrouped -= 1
             return
@@ -138,14 +140,15 @@ class Tenants:
         self._backlogged -= tenant.backlog == 0
 
     def left(self, entry: Entry, now_ms: int) -> None:
-        """The message is no longer ready, and was not delivered."""
+        """Records that the message is no longer ready, and was not delivered."""
         self._now_ms = now_ms
         self.departed(entry)
         if entry.group is not None:
             self._forget_idle(self._tenant(entry.group))
 
     def returned(self, entry: Entry) -> bool:
-        """`arrived` for a message that returned. True: it is now at the front of its tenant's parked queue."""
+        """Records that a message is ready again. Returns True if it is now at the front of its tenant's parked
+        queue."""
         self.arrived(entry)
         tenant = self._parked.get(entry.group) if entry.group is not None else None
         if tenant is None or not tenant.parked:
@@ -182,7 +185,7 @@ class Tenants:
         return None if best is None else self._pop(best)
 
     def park_if_noisy(self, entry: Entry, now_ms: int) -> bool:
-        """True: the tenant is noisy, and the message is now at the end of its parked queue."""
+        """Appends the message to its tenant's parked queue if the tenant is noisy; returns whether it did."""
         if entry.group is None:
             return False
         tenant = self._tenant(entry.group)

@@ -34,7 +34,8 @@ place: Callable[[Entry], tuple[int, int]] = attrgetter("sequence", "address")
 
 
 class Group:
-    """Messages of one group. `is_waiting`: the group is in its shard's rotation."""
+    """Keeps the ready and in-flight messages of one FIFO group in order. `is_waiting` says that the group is in its
+    shard's rotation."""
 
     __slots__ = ("_in_flight", "_mark", "_ready", "is_waiting", "name")
 
@@ -54,15 +55,15 @@ class Group:
         return self._mark == len(self._ready) and not self._in_flight
 
     def lock(self) -> Entry | None:
-        """The first message in flight."""
+        """Returns the first message in flight."""
         return self._in_flight[0] if self._in_flight else None
 
     def age(self) -> int:
-        """Sequence number of the first ready message; 0 when there is none."""
+        """Returns the sequence number of the first ready message, or 0 when there is none."""
         return self._ready[self._mark].sequence if self._mark < len(self._ready) else 0
 
     def first(self, lock: Entry | None) -> Entry | None:
-        """The first ready message, if it precedes `lock`."""
+        """Returns the first ready message, if it precedes `lock`."""
         if self._mark == len(self._ready):
             return None
         entry = self._ready[self._mark]
@@ -106,7 +107,7 @@ class Group:
         del self._in_flight[bisect_left(self._in_flight, place(entry), key=place)]
 
     def add_unsorted(self, entry: Entry) -> None:
-        """`add` during a fill; `sort` must follow before the ready messages are used."""
+        """Appends a ready message during a fill; `sort` must follow before the ready messages are used."""
         self._ready.append(entry)
 
     def sort(self) -> None:
@@ -116,7 +117,7 @@ class Group:
 
 
 class FifoReadyQueue:
-    """See `cqs.cache.memory.order.ReadyQueue`."""
+    """Implements `ReadyQueue` for a FIFO shard: groups take turns, and each delivers its messages in order."""
 
     __slots__ = (
         "_ages",
@@ -160,7 +161,8 @@ class FifoReadyQueue:
         self._offer(group)
 
     def has_next(self) -> bool:
-        """Drops groups from the front that have lost their messages, or were locked, while they waited."""
+        """Returns whether a group can deliver. Drops groups from the front that have lost their messages, or were
+        locked, while they waited."""
         rotation = self._rotation
         while rotation and rotation[0].first(rotation[0].lock()) is None:
             rotation.popleft().is_waiting = False

@@ -30,7 +30,8 @@ _SLACK = 1_024
 
 
 class DueIndex:
-    """The in-flight and delayed messages among `entries` (the shard's own dict), by the time they become visible."""
+    """Orders a shard's in-flight and delayed messages by the time they become visible. `entries` is the shard's own
+    dict."""
 
     __slots__ = ("_by_ms", "_entries", "_pushes_left", "_times")
 
@@ -54,7 +55,7 @@ class DueIndex:
             self._sweep()
 
     def first(self) -> Entry | None:
-        """The hidden message that is due first (ties: lowest address); None when nothing is hidden."""
+        """Returns the hidden message that is due first (ties: lowest address); None when nothing is hidden."""
         while self._times:
             due_ms = self._times[0]
             addresses = self._by_ms[due_ms]
@@ -67,7 +68,7 @@ class DueIndex:
         return None
 
     def hidden(self) -> Iterator[Entry]:
-        """All hidden messages, each once, in no particular order. Cost: the size of the index."""
+        """Returns all hidden messages, each once, in no particular order. Cost: the size of the index."""
         self._sweep()
         return (self._entries[address] for addresses in self._by_ms.values() for address in addresses)
 
@@ -90,7 +91,8 @@ _READY, _DELAYED, _IN_FLIGHT = State.READY, State.DELAYED, State.IN_FLIGHT
 
 
 class Ledger:
-    """Its fields may be read freely; only its methods change them."""
+    """Holds a shard's entries and counts, and moves messages between ready, delayed and in flight. Its fields may be
+    read freely; only its methods change them."""
 
     __slots__ = (
         "_bodies", "_body_bytes", "_vesting", "check_ms", "delayed", "due", "entries", "in_flight", "number", "order",
@@ -125,7 +127,7 @@ class Ledger:
         self._vesting.expect(self, at_ms)
 
     def living(self, ticket: Ticket, now_ms: int) -> Entry | None:
-        """The message whose current, unexpired lease the ticket is."""
+        """Returns the message whose current, unexpired lease the ticket is."""
         entry = self.entries.get(ticket.address)
         if (
             entry is None
@@ -197,7 +199,7 @@ class Ledger:
         self.number = max(self.number, leased.receive_number)
 
     def hide(self, entry: Entry, until_ms: int) -> None:
-        """A delayed or in-flight message stays hidden until `until_ms`."""
+        """Keeps a delayed or in-flight message hidden until `until_ms`."""
         entry.visible_ms = until_ms
         self.due.push(entry)
         if until_ms < self.vesting_ms:
@@ -256,7 +258,8 @@ class Ledger:
         self._charge(-_forget(self.entries.pop(entry.address)))
 
     def next_ms(self) -> int | None:
-        """When `reveal` has work: the first due message, or the expiry of the message that has waited longest."""
+        """Returns when `reveal` has work: the first due message, or the expiry of the message that has waited
+        longest."""
         due = self.due.first()
         head = self.order.head()
         due_ms = NEVER_MS if due is None else due.visible_ms
@@ -271,9 +274,9 @@ class Ledger:
         return next_ms
 
     def close(self) -> dict[int, Entry]:
-        """Called when the shard is dropped: its work is cancelled and its share of the body budget released. Returns
-        the entries for the caller to free in batches; nothing else refers to them, even if something still refers to
-        this ledger."""
+        """Cancels the work of a shard that is dropped, and releases its share of the body budget. Returns the entries
+        for the caller to free in batches; nothing else refers to them, even if something still refers to this
+        ledger."""
         self._charge(-self._body_bytes)
         self._vesting.remove(self)
         entries, self.entries = self.entries, {}
@@ -302,13 +305,14 @@ class Ledger:
 
 
 def _forget(entry: Entry) -> int:
-    """Whatever still refers to the object sees that it is not ready. Returns what its content cost."""
+    """Drops an entry's content, and marks it as not ready for whatever still refers to it. Returns what its content
+    cost."""
     message, entry.message, entry.state = entry.message, None, _IN_FLIGHT
     return 0 if message is None else cost(message)
 
 
 def to_received(entry: Entry, received_ms: int) -> Received:
-    """The answer to a receiver about a message in flight."""
+    """Describes a message in flight for its receiver."""
     return Received(
         address=entry.address,
         sent_ms=entry.sent_ms,

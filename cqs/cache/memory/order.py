@@ -17,7 +17,7 @@ from cqs.cache.interface import Entry
 
 
 class ReadyQueue(Protocol):
-    """Order of the ready messages of one shard."""
+    """Decides in which order the ready messages of one shard are delivered."""
 
     groups_in_flight: int
     """Message groups with something in flight; 0 on a standard shard."""
@@ -29,41 +29,41 @@ class ReadyQueue(Protocol):
         """Puts messages that returned at the front, in this order (FIFO: at their positions)."""
 
     def undo(self, entry: Entry, now_ms: int) -> None:
-        """`unlock`, then back to its old place, as if it had never been delivered."""
+        """Puts an in-flight message back in its old place, as if it had never been delivered. It includes `unlock`."""
 
     def leave(self, entry: Entry, now_ms: int) -> None:
-        """The message is no longer ready, or was removed, without having been returned by `next`. Its state already
-        says so; the object never enters the queue again."""
+        """Records that the message is no longer ready, or was removed, without having been returned by `next`. Its
+        state already says so; the object never enters the queue again."""
 
     def has_next(self) -> bool:
-        """Whether a take that began now would get a message from `next`."""
+        """Returns whether a take that began now would get a message from `next`."""
 
     def open_turn(self) -> None:
-        """A take begins."""
+        """Begins a take."""
 
     def next(self, now_ms: int) -> Entry | None:
         """Takes the next message out of the queue; the caller starts or drops it before the next call."""
 
     def close_turn(self) -> None:
-        """A take ends."""
+        """Ends a take."""
 
     def start(self, entry: Entry, now_ms: int) -> None:
-        """The message is now in flight."""
+        """Records that the message is now in flight."""
 
     def finish(self, entry: Entry, now_ms: int) -> None:
-        """The message was removed while in flight."""
+        """Records that the message was removed while in flight."""
 
     def unlock(self, entry: Entry, now_ms: int) -> None:
-        """The message is no longer in flight, and `rejoin` or `join` follows."""
+        """Records that the message is no longer in flight, and `rejoin` or `join` follows."""
 
     def fill(self, entry: Entry, now_ms: int) -> None:
-        """`join` for a message read from the store: it precedes those put during the fill."""
+        """Adds a ready message that was read from the store. It precedes those put during the fill."""
 
     def end_fill(self) -> None:
-        """The fill is complete; `next` may be called from now on."""
+        """Completes the fill; `next` may be called from now on."""
 
     def head(self) -> Entry | None:
-        """Roughly the ready message that expires next: the one that has waited longest."""
+        """Returns roughly the ready message that expires next: the one that has waited longest."""
 
     def noisy_groups(self, now_ms: int) -> int:
-        """Number of tenants that are noisy now, of those seen by takes; 0 on a FIFO shard."""
+        """Counts the tenants that are noisy now, of those seen by takes; 0 on a FIFO shard."""

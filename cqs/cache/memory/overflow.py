@@ -29,7 +29,7 @@ from cqs.cache.overflow import PENDING_MAX, Overflow
 
 @dataclass(slots=True)
 class Skips:
-    """What has happened since the last top-up began."""
+    """Records the puts that a partial shard has left to its overflow since the last top-up began."""
 
     base: Overflow
     token: int = 0
@@ -53,6 +53,7 @@ class Skips:
         return min(self.base.start, self.lowest) < ids.END
 
     def add(self, entry: Entry, window: int) -> None:
+        """Records that this message was left to the overflow."""
         if self.count < min(window or PENDING_MAX, PENDING_MAX):
             self.pending.append(replace(entry, message=None))
         self.count += 1
@@ -61,7 +62,7 @@ class Skips:
         self.bound = min(self.bound, entry.sequence + (not entry.receive_number))
 
     def end(self, rest: Overflow | None) -> None:
-        """The top-up is over, and the shard stays partial."""
+        """Ends a top-up after which the shard stays partial."""
         self.base, self.token, self.leased_until_ms = rest or Overflow(start=ids.END), 0, 0
         if self.base.start == ids.END:
             self.change = self.count

@@ -28,7 +28,8 @@ _TIME_BYTES, _TURN_BYTES = 7, 6
 
 
 class Pointers:
-    """Takes paths (`cqs.cache.paths`). `ready` and `in_flight` are the pool's own sets; after each change to them the
+    """Decides which tenant and zone of a pool is served next, within their weights and limits. Tenants and zones are
+    given as paths (`cqs.cache.paths`). `ready` and `in_flight` are the pool's own sets; after each change to them the
     zone must be offered."""
 
     def __init__(self, pool: Pool, ready: SortedSet, in_flight: SortedSet) -> None:
@@ -46,12 +47,12 @@ class Pointers:
         return len(self._by_path)
 
     def head(self) -> bytes | None:
-        """The zone whose turn it is."""
+        """Returns the zone whose turn it is."""
         first = self.tenants.first()
         return None if first is None else self.list_zones(first[_TIME_BYTES + _TURN_BYTES :], 1)[0]
 
     def list_zones(self, tenant: bytes, limit: int) -> list[bytes]:
-        """The tenant's first zones in line."""
+        """Returns the tenant's first zones in line."""
         return [tenant + pointer[len(tenant) + _TURN_BYTES :] for pointer in self.zones.page(tenant, b"", limit)]
 
     def can_serve(self, zone: bytes) -> bool:
@@ -68,13 +69,14 @@ class Pointers:
         self._offer_tenant(tenant)
 
     def end_turn(self, zone: bytes) -> None:
-        """The zone at the head has been served: the next `offer` puts it and its tenant at the back."""
+        """Ends the turn of the zone at the head: the next `offer` puts it and its tenant at the back."""
         tenant = cut_tenant(zone)
         self._virtual_time = int.from_bytes(self._by_path[tenant][:_TIME_BYTES])
         self._withdraw(self.zones, zone)
         self._withdraw(self.tenants, tenant)
 
     def count_delivery(self, zone: bytes, now_ms: int) -> None:
+        """Counts one delivery against the rate of the zone's tenant, if it has one."""
         tenant = cut_tenant(zone)
         if self._get_limits(tenant).rate:
             if tenant not in self._delivered:
@@ -92,8 +94,8 @@ class Pointers:
         return unblocked
 
     def configure(self, pool: Pool) -> None:
-        """Tenants whose own limits changed line up anew. Only zones with messages in flight can be at a default
-        limit."""
+        """Applies new settings of the pool. Tenants whose own limits changed line up anew. Only zones with messages in
+        flight can be at a default limit."""
         old, self.pool = self.pool.tenants, pool
         self._default_limits = pool.get_limits("")
         changed = [name for name in old.keys() | pool.tenants.keys() if old.get(name) != pool.tenants.get(name)]
@@ -108,7 +110,7 @@ class Pointers:
             after = cut_zone(item) + END
 
     def _offer_tenant(self, tenant: bytes) -> bool:
-        """True if it has lined up now."""
+        """Adds or removes the tenant's pointer, as it can be served or not. Returns True if it was added."""
         limits = self._get_limits(tenant)
         if (
             limits.is_paused

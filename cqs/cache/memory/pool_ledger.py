@@ -16,7 +16,7 @@ from cqs.sharding.shard import Shard
 
 
 class PoolLedger(Ledger):
-    """`zones` is `order`."""
+    """Extends `Ledger` with a pool's keys, requeues and rate windows. `zones` is the same object as `order`."""
 
     __slots__ = ("zones",)
 
@@ -27,7 +27,7 @@ class PoolLedger(Ledger):
         self.order = self.zones = PoolReadyQueue(self.entries, pool)
 
     def reserve_key(self, claim: KeyClaim, now_ms: int) -> int:
-        """See `QueueCache.reserve_keys`."""
+        """Grants the claim if its key is free, and returns the key's owner (`QueueCache.reserve_keys`)."""
         key, zones = encode_key(claim.zone, claim.sequence), self.zones
         if claim.replaced and zones.keys.get(key) == claim.replaced:
             del zones.keys[key]
@@ -39,7 +39,7 @@ class PoolLedger(Ledger):
         return zones.keys.get(key, 0)
 
     def postpone(self, ticket: Ticket, until_ms: int, is_counted: bool, now_ms: int) -> Outcome:
-        """See `QueueCache.postpone`."""
+        """Makes a message delayed until `until_ms` (`QueueCache.postpone`)."""
         entry = self.entries.get(ticket.address)
         if entry is None:
             return Outcome.GONE

@@ -14,7 +14,7 @@ from cqs.sharding.shard import Shard
 
 
 class PoolShard(MemoryShard):
-    """What only pools can do is done on `ledger`."""
+    """Extends `MemoryShard` with a pool's settings and limits. Operations that only pools have are on `ledger`."""
 
     __slots__ = ("ledger",)
 

@@ -10,7 +10,7 @@ from cqs.sharding.shard import Shard
 
 
 class KeptPops:
-    """The entries that drops have kept, each until its lease ends."""
+    """Keeps the messages that pops were deleting when their shard was dropped, each until its lease ends."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

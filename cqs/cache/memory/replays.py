@@ -27,7 +27,7 @@ class _Replay(msgspec.Struct, frozen=True, gc=False):
 
 
 class Replays:
-    """The kept answers of one shard, by request id."""
+    """Keeps the answers of one shard's takes by request id, so that a repeat gets the same messages."""
 
     __slots__ = ("_by_id", "_ids", "_ledger")
 
@@ -37,7 +37,7 @@ class Replays:
         self._ids: dict[int, str] = {}
 
     def find(self, request_id: str, now_ms: int) -> list[Entry]:
-        """The messages of the answer; [] when there is none or it is void."""
+        """Returns the messages of the answer; [] when there is none or it is void."""
         replay = self._by_id.get(request_id)
         if replay is None or now_ms >= replay.until_ms:
             return []
@@ -49,7 +49,7 @@ class Replays:
         return living
 
     def repeat(self, request: TakeRequest, now_ms: int) -> list[Received]:
-        """The answer again, with its leases restarted from now; [] when there is none or it is void."""
+        """Returns the answer again, with its leases restarted from now; [] when there is none or it is void."""
         living = self.find(request.request_id, now_ms)
         for entry in living:
             self._ledger.hide(entry, now_ms + request.visibility_ms)
@@ -65,7 +65,7 @@ class Replays:
             self._ids[ticket.receive_number] = request.request_id
 
     def void(self, receive_number: int) -> None:
-        """The lease with this number was changed: the take that issued it can't be replayed any more."""
+        """Forgets the take that issued the lease with this number, since a changed lease can't be replayed."""
         request_id = self._ids.get(receive_number)
         if request_id is not None:
             self._forget(request_id)

@@ -48,7 +48,7 @@ _POPS_SWEEP_EVERY = 64
 async def page_of(
     entries: Mapping[int, Entry], among: Sequence[int], state: State, after: int | None, limit: int
 ) -> Page:
-    """The first `limit` addresses of `among` that are in that state and above `after`."""
+    """Returns the first `limit` addresses of `among` that are in that state and above `after`."""
     above = -1 if after is None else after
     found: list[int] = []
     for start in range(0, len(among), PEEK_BATCH):
@@ -66,7 +66,8 @@ EXPIRED_BATCH_MAX = 1_000
 
 
 class MemoryShard:
-    """All state of one shard. `now_ms` of every call is the cache's time."""
+    """Holds all state of one shard, and carries out the operations of `QueueCache` on it. `now_ms` of every call is the
+    cache's time."""
 
     __slots__ = (
         "_ledger", "_pops", "_replays", "_top", "epoch", "pool_version", "removed", "residency", "shard", "skips",
@@ -96,12 +97,13 @@ class MemoryShard:
         return self._ledger.number
 
     def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int, window: int, capacity: int | None) -> None:
-        """Adds those that are neither known nor removed. Later takes use higher numbers than the leases of all."""
+        """Adds the entries that are neither known nor removed. Later takes use higher numbers than the leases of
+        all."""
         ledger = self._ledger
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
-        entries = self._living(entries, removed)
+        entries = self._exclude_removed(entries, removed)
         if 0 < window < len(ledger.entries) + len(entries):
             window += self.count_grouped()
         if capacity is not None:
@@ -116,7 +118,7 @@ class MemoryShard:
         ledger.add(entries, ledger.order.join, now_ms)
 
     def count_grouped(self) -> int:
-        """See `Window.grouped`."""
+        """Counts the ready messages of a fair queue that have a group (`Window.grouped`)."""
         order = self._ledger.order
         return order.count_grouped() if isinstance(order, StandardReadyQueue) else 0
 
@@ -147,7 +149,8 @@ class MemoryShard:
         return self.skips.base
 
     def end_top_up(self, rest: Overflow | None, now_ms: int) -> Sequence[Entry]:
-        """After the last page. Returns the skipped entries if the shard is whole once it is filled with them."""
+        """Ends a load after its last page. Returns the skipped entries if the shard is whole once it is filled with
+        them."""
         skips = self.skips
         if skips is None:
             return ()
@@ -168,7 +171,7 @@ class MemoryShard:
         ledger = self._ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
-        fresh = [entry for entry in self._living(entries, removed) if entry.address not in ledger.entries]
+        fresh = [entry for entry in self._exclude_removed(entries, removed) if entry.address not in ledger.entries]
         if skips := self.skips:
             if self.shard.is_fifo:
                 bound = skips.bound
@@ -181,13 +184,14 @@ class MemoryShard:
         ledger.add(fresh, enqueue, now_ms)
 
     def end_fill(self) -> None:
-        """Idempotent."""
+        """Makes the shard ready. Idempotent."""
         if self.residency is Residency.INITIALIZING:
             self._ledger.order.end_fill()
             self._ledger.settle()
             self.residency = Residency.READY
 
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
+        """Puts the next ready messages in flight, or replays the answer to a repeated request."""
         ledger = self._ledger
         if self._is_outdated(request):
             return Taken(received=[], is_outdated=True)
@@ -219,7 +223,7 @@ class MemoryShard:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
         taken = self._take(request, room, now_ms)
         if request.visibility_ms <= 0:
-            self._come_back([ledger.entries[received.address] for received in taken.received], now_ms)
+            self._make_visible([ledger.entries[received.address] for received in taken.received], now_ms)
         elif request.request_id and taken.received:
             self._replays = self._replays or Replays(ledger)
             self._replays.keep(request, taken.received, now_ms)
@@ -229,7 +233,7 @@ class MemoryShard:
         return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
 
     def is_empty_for(self, request: TakeRequest, now_ms: int) -> bool:
-        """Whether a take that is no replay would do and report nothing."""
+        """Returns whether a take that is no replay would do and report nothing."""
         ledger = self._ledger
         if self.residency is not Residency.READY or self._is_outdated(request) or (self.skips and not ledger.ready):
             return False
@@ -252,7 +256,7 @@ class MemoryShard:
             until_ms = max(until_ms, entry.visible_ms)
         if until_ms <= now_ms:
             if entry.state is State.IN_FLIGHT:
-                self._come_back([entry], now_ms)
+                self._make_visible([entry], now_ms)
         elif entry.state is State.READY:
             ledger.lease_again(entry, until_ms, now_ms)
         else:
@@ -296,7 +300,7 @@ class MemoryShard:
         return True
 
     def copy_pops(self, now_ms: int) -> list[Entry]:
-        """The entries of the messages that pops are deleting, without contents."""
+        """Returns the entries of the messages that pops are deleting, without contents."""
         return [replace(entry, message=None) for one in self._pops if (entry := self._ledger.living(one, now_ms))]
 
     def restore_pops(self, entries: Sequence[Entry], now_ms: int) -> None:
@@ -342,7 +346,7 @@ class MemoryShard:
                 ledger.hide(entry, entry.sent_ms + delay_ms)
             else:
                 due.append(entry)
-        self._come_back(due, now_ms)
+        self._make_visible(due, now_ms)
 
     async def peek(self, state: State, after: int | None, limit: int) -> Page:
         entries = self._ledger.entries
@@ -367,13 +371,13 @@ class MemoryShard:
         )
 
     def close(self) -> dict[int, Entry]:
-        """See `Ledger.close`."""
+        """Releases the shard's resources, and returns its entries for the caller to free (`Ledger.close`)."""
         return self._ledger.close()
 
     def _is_outdated(self, request: TakeRequest) -> bool:
         return request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version
 
-    def _living(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
+    def _exclude_removed(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
         if not removed and not self.removed:
             return entries
         return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
@@ -403,7 +407,7 @@ class MemoryShard:
         order.close_turn()
         return Taken(received=received, dead=dead, expired=expired)
 
-    def _come_back(self, entries: Sequence[Entry], now_ms: int) -> None:
+    def _make_visible(self, entries: Sequence[Entry], now_ms: int) -> None:
         for entry in entries:
             self._ledger.unhide(entry, now_ms)
         self._ledger.enqueue(entries, now_ms)

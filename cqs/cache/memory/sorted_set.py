@@ -13,7 +13,8 @@ CHUNK_MAX = 1_000
 
 
 class SortedSet:
-    """Byte strings in order. The caller adds each at most once, and removes only what is there.
+    """Keeps byte strings in order, and finds them by prefix. The caller adds each at most once, and removes only what
+    is there.
 
     They are kept in sorted chunks, none of them empty. `SortedList` does the same, but its search for the first item of
     a range costs several times as much, and a pool makes ten such searches for each message."""
@@ -46,7 +47,7 @@ class SortedSet:
             lasts.insert(at, chunk[half - 1])
 
     def remove(self, item: bytes) -> None:
-        """Raises LookupError if it is not there."""
+        """Removes an item. Raises LookupError if it is not there."""
         at = bisect_left(self._lasts, item)
         chunk = self._chunks[at]
         place = bisect_left(chunk, item)
@@ -60,7 +61,7 @@ class SortedSet:
             del self._chunks[at], self._lasts[at]
 
     def first(self, prefix: bytes = b"", after: bytes = b"") -> bytes | None:
-        """The lowest item above `after` that begins with `prefix`."""
+        """Returns the lowest item above `after` that begins with `prefix`."""
         lowest = max(prefix, after + b"\0") if after else prefix
         at = bisect_left(self._lasts, lowest)
         if at == len(self._lasts):
@@ -70,7 +71,7 @@ class SortedSet:
         return item if item.startswith(prefix) else None
 
     def page(self, prefix: bytes, after: bytes, limit: int) -> list[bytes]:
-        """As `first`, up to `limit` items."""
+        """Returns up to `limit` items above `after` that begin with `prefix`, in order."""
         found: list[bytes] = []
         while len(found) < limit and (item := self.first(prefix, after)) is not None:
             found.append(after := item)
@@ -86,7 +87,7 @@ class SortedSet:
 
 
 class Deadlines:
-    """Names by the time at which they end."""
+    """Keeps names with their deadlines, and hands out those that are due."""
 
     __slots__ = ("_by_time", "_ends")
 
@@ -102,7 +103,7 @@ class Deadlines:
         return self._by_time[0][0] if self._ends else None
 
     def add(self, name: bytes, end_ms: int) -> None:
-        """The name must not be there."""
+        """Sets the deadline of a name, which must not have one yet."""
         self._ends[name] = end_ms
         self._by_time.add((end_ms, name))
 

@@ -22,7 +22,7 @@ _READY = State.READY
 
 
 class StandardReadyQueue:
-    """See `cqs.cache.memory.order.ReadyQueue`."""
+    """Implements `ReadyQueue` for a standard shard: first in, first out, except that noisy tenants wait."""
 
     __slots__ = ("_filled", "_in_flight", "_left", "_main", "_parkings_left", "_ready", "_tenants", "groups_in_flight")
 

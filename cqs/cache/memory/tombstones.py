@@ -18,7 +18,7 @@ _NONE: frozenset[int] = frozenset()
 
 
 class Tombstones:
-    """Removed addresses of all shards of a cache."""
+    """Remembers the addresses that were recently removed from each shard of a cache."""
 
     __slots__ = ("_count", "_earlier", "_highest", "_now", "_turn_ms")
 
@@ -29,8 +29,8 @@ class Tombstones:
         self._turn_ms = now_ms + TOMBSTONE_MS
 
     def among(self, shard: Shard, entries: Sequence[Entry], now_ms: int) -> Set[int]:
-        """The addresses of those that were removed. Messages sent just now are above all removed ones: that spares them
-        two look-ups in sets far larger than the processor's caches."""
+        """Returns the addresses of those entries that were removed. Messages sent just now are above all removed ones:
+        that spares them two look-ups in sets far larger than the processor's caches."""
         if now_ms >= self._turn_ms:
             self._turn(now_ms)
         highest = self._highest

@@ -19,18 +19,18 @@ _SLACK = 1_024
 
 
 class Vesting(Protocol):
-    """A shard as this index sees it."""
+    """Describes what `VestingIndex` needs to know of a shard."""
 
     shard: Shard
     vesting_ms: int
     """The shard's time in the index; NEVER_MS = not in it. Only the index writes it."""
 
     def next_ms(self) -> int | None:
-        """When the shard has work next; None = never, as far as is known."""
+        """Returns when the shard has work next; None means never, as far as is known."""
 
 
 class VestingIndex:
-    """Shards by the time of their next work."""
+    """Orders shards by the time of their next work, such as the end of a delay or a lease."""
 
     __slots__ = ("_heap", "_heap_max", "_tie")
 
@@ -40,12 +40,12 @@ class VestingIndex:
         self._tie = count()
 
     def expect(self, shard: Vesting, at_ms: int) -> None:
-        """The shard has work at this time; an earlier time already recorded stays."""
+        """Records that the shard has work at this time; an earlier time already recorded stays."""
         if at_ms < shard.vesting_ms:
             self.settle(shard, at_ms)
 
     def settle(self, shard: Vesting, at_ms: int | None) -> None:
-        """The shard's next work is at exactly this time; None = never."""
+        """Records that the shard's next work is at exactly this time; None = never."""
         shard.vesting_ms = NEVER_MS if at_ms is None else at_ms
         if at_ms is not None:
             heappush(self._heap, (at_ms, next(self._tie), shard))
@@ -53,7 +53,8 @@ class VestingIndex:
                 self._sweep()
 
     def remove(self, shard: Vesting) -> None:
-        """The shard is dropped. The sweep that frees it comes sooner, as there may be no new work to cause one."""
+        """Takes a dropped shard out of the index. The sweep that frees it comes sooner, as there may be no new work to
+        cause one."""
         shard.vesting_ms = NEVER_MS
         self._heap_max -= 2
         if len(self._heap) > self._heap_max:
@@ -74,7 +75,7 @@ class VestingIndex:
         return taken
 
     def next_ms(self) -> int | None:
-        """When the first shard has work; None = never."""
+        """Returns when the first shard has work; None means never."""
         while (shard := self._first()) is not None:
             next_ms = shard.next_ms()
             if next_ms is not None and next_ms <= shard.vesting_ms:

@@ -21,7 +21,8 @@ _TIME_BYTES, _ADDRESS_BYTES = 6, 16
 
 
 class PoolReadyQueue:
-    """See `cqs.cache.memory.order.ReadyQueue`. `entries` is the shard's own dict."""
+    """Implements `ReadyQueue` for a pool: zones take turns, and each delivers by priority and vesting time. `entries`
+    is the shard's own dict."""
 
     groups_in_flight = 0
 
@@ -83,7 +84,8 @@ class PoolReadyQueue:
         self._visited = 0
 
     def next(self, now_ms: int) -> Entry | None:
-        """QuiCK's algorithm 2: up to `dequeue_max` messages of the zone whose turn it is, then the next zone."""
+        """Takes out the next message: up to `dequeue_max` of the zone whose turn it is, then of the next zone. This is
+        QuiCK's algorithm 2."""
         self.close_turn()
         pointers = self.pointers
         if not (0 < self._visited < pointers.pool.dequeue_max and pointers.can_serve(self._zone)):
@@ -140,14 +142,14 @@ class PoolReadyQueue:
         return found
 
     def _list_first_vested(self, zone: bytes) -> Iterator[int]:
-        """The earliest vesting time of each priority that the zone has."""
+        """Returns the earliest vesting time of each priority that the zone has."""
         after, at = b"", len(zone) + 1
         while (item := self.sets[State.READY].first(zone, after)) is not None:
             yield int.from_bytes(item[at : at + _TIME_BYTES])
             after = item[:at] + END
 
     def _add(self, state: State, entry: Entry) -> bytes:
-        """Returns the path of the message's zone, as `_remove` does."""
+        """Adds the message to the set of this state. Returns the path of its zone, as `_remove` does."""
         zone = encode_zone(entry.group)
         self.sets[state].add(zone + self._to_place(state, entry))
         if unpack_digest(entry.sequence):

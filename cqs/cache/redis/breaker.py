@@ -18,7 +18,8 @@ PAUSE_MIN_MS, PAUSE_MAX_MS = 200, 5_000
 
 
 class Breaker:
-    """Not thread-safe. Times are given by the caller, in ms of any monotonic clock."""
+    """Pauses calls to a server that keeps failing, and lets one through now and then to test it. Not thread-safe. Times
+    are given by the caller, in ms of any monotonic clock."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -32,7 +33,8 @@ class Breaker:
         return self._closed_again_ms is not None
 
     def may_call(self, now_ms: float) -> bool:
-        """Whether this call is allowed. When half-open, the first caller is the probe and all others are refused."""
+        """Returns whether this call is allowed. When half-open, the first caller is the probe and all others are
+        refused."""
         if self._closed_again_ms is None:
             return True
         if self._is_probing or now_ms < self._closed_again_ms:
@@ -47,7 +49,7 @@ class Breaker:
         self._is_probing = False
 
     def abandoned(self) -> None:
-        """The call ended without a result; if it was the probe, the next caller becomes the probe."""
+        """Records that the call ended without a result; if it was the probe, the next caller becomes the probe."""
         self._is_probing = False
 
     def failed(self, now_ms: float) -> None:

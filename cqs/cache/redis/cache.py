@@ -79,20 +79,20 @@ _REGISTER_POP = load("register_pop")
 
 
 class RedisCache:
-    """`now_ms` overrides the server's time in tests."""
+    """Implements `QueueCache` with Lua scripts on one Redis server. `now_ms` overrides the server's time in tests."""
 
     def __init__(
         self, server: ScriptRunner, rng: random.Random, keep_ms: int = KEEP_MS, now_ms: Callable[[], int] | None = None
     ) -> None:
         self.server = server
         self._rng = rng
-        self._life = b"%016x" % rng.getrandbits(64)
-        self.scripts = ShardScripts(server, keep_ms, now_ms, self._life)
+        self._node_id = b"%016x" % rng.getrandbits(64)
+        self.scripts = ShardScripts(server, keep_ms, now_ms, self._node_id)
         self._run, self._free = self.scripts.run, self.scripts.run_freeing
         self._takes = count()
         self._coalescer = Coalescer()
         self._retries = Retries(server)
-        self._run_late = ShardScripts(server, keep_ms, now_ms, self._life + b"-late").run
+        self._run_late = ShardScripts(server, keep_ms, now_ms, self._node_id + b"-late").run
         """Runs a retry under another name, so that the server wakes this node's receives too: no caller is left to."""
 
     async def state(self, shard: Shard) -> ShardState:
@@ -137,9 +137,10 @@ class RedisCache:
         return codec.RESIDENCY[cast(bytes, residency)]
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        """Concurrent equal takes share a script, and the first is told of dead and expired messages. Not where one take
-        of many differs from several of few: by groups or zones, replays, or messages that stay ready. A script that
-        found something has not registered the node, so a waiting take that got none of it is repeated alone."""
+        """Puts ready messages in flight and returns them. Concurrent equal takes share a script, and the first is told
+        of dead and expired messages. They share none where one large take differs from several small ones: with groups
+        or zones, replays, or messages that stay ready. A script that found something has not registered the node, so a
+        waiting take that got none of it is repeated alone."""
         is_grouped = shard.is_fifo or request.pool_version
         if is_grouped or request.request_id or not request.visibility_ms:
             return await self._take(shard, request, request.count_max)
@@ -159,7 +160,7 @@ class RedisCache:
         request_id, replay_ms, slot = request.request_id.encode(), request.replay_ms, b""
         if not request_id:
             number = next(self._takes)
-            request_id, replay_ms, slot = b"%x" % number, RETRY_REPLAY_MS, b"%b-%x" % (self._life, number % SLOTS)
+            request_id, replay_ms, slot = b"%x" % number, RETRY_REPLAY_MS, b"%b-%x" % (self._node_id, number % SLOTS)
         words = (
             count_max,
             request.visibility_ms,

@@ -57,7 +57,7 @@ def decode_address(word: bytes) -> int:
 
 
 def encode_message(message: Message) -> bytes:
-    """Never empty."""
+    """Encodes a message without its address. The result is never empty."""
     return _encoder.encode(
         _Content(
             message.body,
@@ -78,7 +78,7 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(address: int, word: bytes) -> Message:
-    """Raises CacheUnavailable when `word` is not a valid content."""
+    """Decodes what `encode_message` wrote. Raises CacheUnavailable when `word` is not a valid content."""
     try:
         content = _decoder.decode(word)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -102,7 +102,7 @@ def decode_message(address: int, word: bytes) -> Message:
 
 
 def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
-    """An entry, as `put.lua` and `fill.lua` expect it."""
+    """Encodes an entry, as `put.lua` and `fill.lua` expect it."""
     sequence = b"%020d" % entry.sequence if is_fifo else b"%d" % entry.sequence
     meta = b"%d %b %b" % (entry.sent_ms, sequence, entry.group.encode() if entry.group else b"")
     standing = _NEVER_RECEIVED
@@ -129,12 +129,12 @@ def decode_overflow(words: object) -> Overflow:
 
 
 def encode_tickets(tickets: Sequence[Ticket]) -> list[bytes | int]:
-    """Address and receive number of each."""
+    """Encodes each ticket as two arguments of a script: its address and its receive number."""
     return [word for one in tickets for word in (encode_address(one.address), one.receive_number)]
 
 
 def encode_pool(pool: Pool | None) -> list[bytes | int]:
-    """The arguments of `configure.lua`."""
+    """Returns the arguments of `configure.lua`."""
     if pool is None:
         return [0, b"", 0]
     defaults = pool.version, pool.dequeue_max, pool.zone_concurrency, pool.tenant_concurrency, pool.tenant_rate
@@ -146,7 +146,7 @@ def encode_pool(pool: Pool | None) -> list[bytes | int]:
 
 
 def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
-    """An entry, from the answer of `lookup.lua`."""
+    """Decodes an entry, from the answer of `lookup.lua`."""
     if not found:
         return None
     meta, lease, due = found
@@ -167,7 +167,7 @@ def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
 
 
 def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Received]:
-    """The messages in the answer of `take.lua`: address, meta, lease and content of each."""
+    """Decodes the messages in the answer of `take.lua`: address, meta, lease and content of each."""
     received: list[Received] = []
     for at in range(0, len(words), 4):
         word, meta, lease, content = cast("tuple[bytes, bytes, bytes, bytes | None]", words[at : at + 4])

@@ -53,9 +53,9 @@ RECONNECT_MIN_S, RECONNECT_MAX_S = 0.05, 2.0
 
 
 class Connection:
-    """Owns the connection and reconnects it. `on_ready` runs after each connect, before any caller's command. Every
-    failure is CacheUnavailable; a call that fails after it was written may have taken effect. `on_push` gets the
-    pub/sub messages of a connection that uses RESP3 (HELLO 3)."""
+    """Pipelines commands over one connection to Redis, and reconnects when it is lost. `on_ready` runs after each
+    connect, before any caller's command. Every failure is CacheUnavailable; a call that fails after it was written may
+    have taken effect. `on_push` gets the pub/sub messages of a connection that uses RESP3 (HELLO 3)."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class Connection:
         await first.wait()
 
     async def close(self) -> None:
-        """Idempotent; fails outstanding calls."""
+        """Closes the connection for good, and fails outstanding calls. Idempotent."""
         self._is_closed = True
         self.give_up("closed")
         self._gained.set()  # Ends the waits in `connected`.
@@ -252,7 +252,8 @@ class Connection:
             pause_s = min(pause_s * 2, RECONNECT_MAX_S)
 
     async def _find_master(self) -> None:
-        """While no Sentinel answers, the last master is tried: the greeting refuses it if it is one no longer."""
+        """Asks the Sentinels which server to connect to. While no Sentinel answers, the last master is tried: the
+        greeting refuses it if it is one no longer."""
         try:
             self._target = await find_master(
                 self.address, lambda one: Connection(one, self._rng, None, self._timeout_s)
@@ -264,9 +265,9 @@ class Connection:
     async def _connect(self, addresses: Sequence[str]) -> None:
         loop, where = self._loop, self._target
         if where.path:
-            await loop.create_unix_connection(lambda: _Wire(self), where.path)
+            await loop.create_unix_connection(lambda: _SocketProtocol(self), where.path)
         else:
-            await connect_first(addresses, lambda: _Wire(self), where.host, where.port, where.tls)
+            await connect_first(addresses, lambda: _SocketProtocol(self), where.host, where.port, where.tls)
         if where.password:
             await self._log_in()
         if where.database:
@@ -284,7 +285,7 @@ class Connection:
                 raise
 
     async def _log_in(self) -> None:
-        """Raises CacheUnavailable, never in the server's own words: they may repeat the password."""
+        """Sends AUTH. Raises CacheUnavailable, never in the server's own words: they may repeat the password."""
         where = self.address
         try:
             reply = await self._send(b"AUTH", *([where.username] if where.username else []), where.password)
@@ -296,7 +297,7 @@ class Connection:
             raise CacheUnavailable(NO_AUTH)
 
 
-class _Wire(asyncio.Protocol):
+class _SocketProtocol(asyncio.Protocol):
     """One TCP or unix socket. The `Connection` outlives it, and ignores a socket that it has given up."""
 
     def __init__(self, link: Connection) -> None:

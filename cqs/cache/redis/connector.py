@@ -24,9 +24,9 @@ ADDRESS_LENGTH_MAX = 500
 
 
 class RedisConnector:
-    """A `Connector`. A server that is not among the `configured` URLs gets the user and password of the first of them;
-    `password`, if given, replaces that password. `is_open`: any caller may add a server, and would learn that
-    password, so only `password` may be used. Raises ConfigError."""
+    """Implements `Connector` for Redis, and supplies the credentials. A server that is not among the `configured` URLs
+    gets the user and password of the first of them; `password`, if given, replaces that password. With `is_open`, any
+    caller may add a server, and would learn that password, so only `password` may be used. Raises ConfigError."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class RedisConnector:
         return ListedServer(name=url.server_name(parsed), url=url.format_public(parsed), is_added=True)
 
     def resolve(self, server: ListedServer) -> Address:
-        """How this node reaches the server."""
+        """Returns the address and credentials with which this node reaches the server."""
         own = self._configured.get(server.name)
         if own is not None and not server.is_added:
             return own
@@ -106,7 +106,7 @@ class RedisConnector:
 
 
 class RedisCacheServer:
-    """A `CacheServer`: the connection for scripts, and the one for wake-ups."""
+    """Implements `CacheServer` with two connections to Redis: one for scripts, and one for wake-ups."""
 
     def __init__(self, link: RedisServer, cache: RedisCache, wakeups: RedisWakeups) -> None:
         self.link = link

@@ -40,7 +40,7 @@ _NO_CLUSTER = (
 
 
 class Unfit(CacheUnavailable):
-    """The server's kind or settings rule it out."""
+    """Raised when the server's kind or settings rule it out."""
 
     def __init__(self, reason: str, to_do: str) -> None:
         super().__init__(f"{reason}; {to_do}")
@@ -48,20 +48,20 @@ class Unfit(CacheUnavailable):
 
 
 def parse_info(info: Reply) -> dict[str, str]:
-    """The `name:value` lines of an INFO reply."""
+    """Returns the `name:value` lines of an INFO reply."""
     lines = cast(bytes, info).decode(errors="replace").splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
 def require_field(fields: dict[str, str], name: str) -> str:
-    """The value of a field. Raises CacheUnavailable when the field is missing."""
+    """Returns the value of a field. Raises CacheUnavailable when the field is missing."""
     if name not in fields:
         raise CacheUnavailable(f"its INFO has no {name}; it is not a Redis server")
     return fields[name]
 
 
 def read_run_id(fields: dict[str, str]) -> str:
-    """The server's run id, new each time it starts."""
+    """Returns the server's run id, new each time it starts."""
     return require_field(fields, "run_id")
 
 
@@ -85,7 +85,7 @@ def check_fit(fields: dict[str, str]) -> None:
 
 
 def is_misconfigured(problem: str) -> bool:
-    """Whether this problem of a server's report lasts until an operator changes the server's settings."""
+    """Returns whether this problem of a server's report lasts until an operator changes the server's settings."""
     return _CLUSTERED in problem or _EVICTS in problem
 
 
@@ -100,7 +100,7 @@ def read_origin(fields: Mapping[str, str]) -> str:
 
 
 def why_full(fields: dict[str, str]) -> str:
-    """Why new messages are kept only in the store, in words; "" = the cache takes them."""
+    """Returns why new messages are kept only in the store, in words, or "" if the cache takes them."""
     memory_max, used = read_memory_max(fields), int(require_field(fields, "used_memory"))
     if not memory_max or used < memory_max:
         return ""
@@ -110,14 +110,14 @@ def why_full(fields: dict[str, str]) -> str:
 
 
 def is_short(fields: dict[str, str]) -> bool:
-    """Whether the server is full, or will be soon."""
+    """Returns whether the server is full, or will be soon."""
     memory_max = read_memory_max(fields)
     return 0 < SHORT_SHARE * memory_max <= int(require_field(fields, "used_memory"))
 
 
 async def read_save_points(send: Send) -> str | None:
-    """The setting `save`, which INFO does not show. None = unknown: CONFIG is denied to the user, renamed, or answers
-    with nothing, as on managed services. Raises ConnectionLost."""
+    """Returns the setting `save`, which INFO does not show. Returns None if CONFIG is denied to the user, renamed, or
+    answers with nothing, as on managed services. Raises ConnectionLost."""
     try:
         reply = cast("list[bytes]", await send(b"CONFIG", b"GET", b"save"))
     except ConnectionLost:
@@ -132,16 +132,17 @@ def has_append_only_file(fields: Mapping[str, str]) -> bool:
 
 
 def count_keys(fields: dict[str, str], database: int) -> int:
-    """How many keys the database holds; INFO leaves out empty databases."""
+    """Returns how many keys the database holds; INFO leaves out empty databases."""
     counted = dict(part.split("=", 1) for part in fields.get(f"db{database}", "").split(",") if "=" in part)
     return int(counted.get("keys", 0))
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """`info`: the fields of INFO. `save_points`: see `read_save_points`. `ahead_ms`: how far its clock is ahead of
-    ours, corrected for the time the answer took. `why_unsubscribed`: why it carries no wake-ups; "" = it does.
-    `is_tried`: the probe message passed; False = the server had no room for it."""
+    """Holds what `cqs doctor` learns about a Redis server. `info` has the fields of INFO, and `save_points` is from
+    `read_save_points`. `ahead_ms` is how far its clock is ahead of ours, corrected for the time the answer took.
+    `why_unsubscribed` says why it carries no wake-ups, if it does not. `is_tried` is False if the server had no room
+    for the probe message."""
 
     info: Mapping[str, str]
     save_points: str | None
@@ -151,7 +152,8 @@ class ProbeResult:
 
 
 async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResult:
-    """Raises CacheUnavailable if a node would not use the server, or it is silent for a third of PROBE_S_MAX."""
+    """Connects to a server once, and checks its settings, scripts, clock and pub/sub. Raises CacheUnavailable if a node
+    would not use the server, or it is silent for a third of PROBE_S_MAX."""
     link = Connection(address, rng, timeout_s=PROBE_S_MAX / 3, on_push=lambda _: None)
     await link.start()
     try:

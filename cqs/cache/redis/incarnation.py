@@ -72,13 +72,13 @@ return mark
 
 
 class Incarnation:
-    """The incarnation of one server, as one node knows it."""
+    """Tracks the identity of one server's data, which changes whenever that data can no longer be trusted."""
 
     def __init__(self, rng: random.Random, now_s: Callable[[], float] = monotonic) -> None:
         self._rng = rng
         self._now_s = now_s
         self._ticked_s = now_s()
-        self._has_stood_still = False
+        self._was_suspended = False
         self._run_id, self._origin, self._mark = "", "", _UNMARKED
         self._left: dict[str, str] = {}
         """The marks of the run ids this node has left for others."""
@@ -87,23 +87,24 @@ class Incarnation:
         return f"{self._rng.getrandbits(64):016x}"
 
     def tick(self) -> None:
-        """Must be called several times per STILL_S, whether or not the server is reachable."""
+        """Records that this node is awake, so that a suspension shows as a gap. Must be called several times per
+        STILL_S, whether or not the server is reachable."""
         now_s = self._now_s()
-        self._has_stood_still |= now_s - self._ticked_s >= STILL_S
+        self._was_suspended |= now_s - self._ticked_s >= STILL_S
         self._ticked_s = now_s
 
     async def look(self, send: Send, run_id: str, origin: str) -> bytes:
-        """The name of the current incarnation of the server with this run id, from now on the same for all nodes that
-        look. Raises CacheUnavailable."""
+        """Returns the name of the current incarnation of the server with this run id, from now on the same for all
+        nodes that look. Raises CacheUnavailable."""
         self.tick()
         left = self._left.get(run_id, "") if run_id != self._run_id else ""
-        is_doubtful = self._has_stood_still
+        is_doubtful = self._was_suspended
         mark = self._mark if run_id == self._run_id and not is_doubtful else self.new_mark()
         ttl_min = KEPT_MS - SEEN_MS if is_doubtful else 0
         last_origin = self._origin if run_id == self._run_id else ""
         words = (keys.LIFE, keys.ORIGIN, mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark())
         answer = await send(b"EVAL", _LOOK.text, 2, *words)
-        self._has_stood_still &= not is_doubtful
+        self._was_suspended &= not is_doubtful
         if self._run_id and run_id != self._run_id:
             self._leave()
         self._run_id, self._origin, self._mark = run_id, origin, cast(bytes, answer).decode()

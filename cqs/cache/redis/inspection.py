@@ -29,7 +29,7 @@ _ABSENT = ShardSummary(ShardState(Residency.ABSENT, 0), Counts())
 
 
 async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | None) -> list[ShardSummary]:
-    """Looks at up to SURVEYED_MAX shards. Raises CacheUnavailable."""
+    """Returns the summaries of up to SURVEYED_MAX shards, from one script. Raises CacheUnavailable."""
     reply = await scripts.run_on_server(_SURVEY, shards)
     return [_decode_summary(cast("list[bytes | int]", words), capacity) for words in cast("list[object]", reply)]
 
@@ -64,7 +64,7 @@ _PLACE_BYTES = 6
 
 
 class Cursor(NamedTuple):
-    """Where a page begins, in the terms of `browse.lua`."""
+    """Says where a page begins, in the terms of `browse.lua`."""
 
     part: int = 1
     place: int = 0
@@ -72,7 +72,7 @@ class Cursor(NamedTuple):
 
 
 def decode_cursor(after: int | None) -> Cursor:
-    """The start for None, and for any number not made by `encode_cursor`."""
+    """Unpacks a page's starting point. None, and any number not made by `encode_cursor`, means the start."""
     raw = b"" if after is None or after < 0 else after.to_bytes((after.bit_length() + 7) // 8, "big")
     if len(raw) <= _PLACE_BYTES or raw[0] > PARTS_MAX:
         return Cursor()
@@ -80,7 +80,7 @@ def decode_cursor(after: int | None) -> Cursor:
 
 
 def encode_cursor(spot: Sequence[object]) -> int | None:
-    """None when there is no next page."""
+    """Packs a page's starting point into one number. Returns None when there is no next page."""
     part, place, before = cast("tuple[int, int, bytes]", tuple(spot))
     if not part:
         return None
@@ -107,8 +107,8 @@ async def peek_page(
     after: int | None,
     limit: int,
 ) -> Page:
-    """The first `limit` messages in that state above `after`. `scan` returns the next cursor and the addresses found
-    from a cursor on; b"0" starts and ends the scan."""
+    """Returns the first `limit` messages in that state above `after`. `scan` returns the next cursor and the addresses
+    found from a cursor on; b"0" starts and ends the scan."""
     above = b"" if after is None else encode_address(after)
     found: list[bytes] = []
     cursor = b"0"

@@ -38,21 +38,21 @@ _STANDARD, _FIFO = b"s", b"f"
 
 
 def state_key(shard: Shard) -> bytes:
-    """The first key of every script that works on a shard."""
+    """Returns the first key of every script that works on a shard."""
     return b"cqs:{%b}:state" % format_tag(shard)
 
 
 def kind(shard: Shard) -> bytes:
-    """How scripts distinguish the kinds of shards."""
+    """Returns the letter by which scripts tell a FIFO shard from a standard one."""
     return _FIFO if shard.is_fifo else _STANDARD
 
 
 def vesting_name(shard: Shard) -> bytes:
-    """The shard's member of the vesting index."""
+    """Returns the shard's member of the vesting index."""
     return b"%b:%b" % (format_tag(shard), kind(shard))
 
 
 def parse_shard(name: bytes) -> Shard:
-    """The shard with this name in the vesting index."""
+    """Returns the shard with this name in the vesting index."""
     tag, _, letter = name.rpartition(b":")
     return parse_tag(tag, is_fifo=letter == _FIFO)

@@ -28,8 +28,8 @@ _HOUR_MS = 3_600_000
 
 
 async def probe_scripts(send: Send) -> bool:
-    """Loads the scripts, and tries them. False: the server is too full or too busy to tell. Raises CacheUnavailable
-    with the reason if it fails, or ConnectionLost."""
+    """Loads the scripts, and tries them. Returns False if the server is too full or too busy to tell. Raises
+    CacheUnavailable with the reason if it fails, or ConnectionLost."""
     try:
         await _load_scripts(send)
         now_ms = int(cast("list[bytes]", await send(b"TIME"))[0]) * 1_000
@@ -56,8 +56,9 @@ async def _load_scripts(send: Send) -> None:
 
 
 async def _try_shard(send: Send, now_ms: int, is_fifo: bool, pool: Pool | None) -> None:
-    """The shard is dropped as the leftover of another incarnation, which writes no key of the server. That is tried
-    first, so that nothing is made that can't be removed."""
+    """Passes a probe message through a new shard of this kind. The shard is dropped as the leftover of another
+    incarnation, which writes no key of the server. That is tried first, so that nothing is made that can't be
+    removed."""
     rng = random.Random()
     cache, cleaner = (RedisCache(_Runner(send, run_id), rng) for run_id in (b"0", b"1"))
     shard = Shard(rng.getrandbits(64), is_fifo)
@@ -70,7 +71,7 @@ async def _try_shard(send: Send, now_ms: int, is_fifo: bool, pool: Pool | None) 
 
 
 async def _pass_message(cache: RedisCache, shard: Shard, pool: Pool | None, message: Message) -> bool:
-    """Whether it was delivered, then hidden, and then gone."""
+    """Sends, receives and deletes a message. Returns whether it was delivered, then hidden, and then gone."""
     request = TakeRequest(
         count_max=1, visibility_ms=_HOUR_MS, retention_ms=_HOUR_MS, pool_version=pool.version if pool else 0
     )

@@ -12,19 +12,19 @@ Reply = bytes | int | list["Reply"] | None
 
 
 class ConnectionLost(CacheUnavailable):
-    """The connection was lost or given up before the answer came: the call may have taken effect."""
+    """Raised when the connection was lost or given up before the answer came: the call may have taken effect."""
 
 
 class Refused(CacheUnavailable):
-    """This call was refused, but other calls may succeed."""
+    """Raised when one call is refused, although other calls may succeed."""
 
 
 class NoRoom(Refused):
-    """Redis has no memory for this call, or too many wait before it."""
+    """Raised when Redis has no memory for a call, or too many wait before it."""
 
 
 class UnknownScript(Refused):
-    """NOSCRIPT: Redis was restarted or its scripts were flushed."""
+    """Raised when Redis answers NOSCRIPT: it was restarted, or its scripts were flushed."""
 
 
 _UNFIT = ("LOADING", "READONLY", "MASTERDOWN", "MISCONF", "BUSY", "NOAUTH", "NOPERM", "CLUSTERDOWN")
@@ -48,8 +48,8 @@ def settle(future: asyncio.Future[Reply], reply: object, server: str) -> None:
 
 
 def unasked(reply: object) -> str:
-    """Why a connection ends whose server replied to nothing. A server that refuses connections says so at once, before
-    it reads anything (protected mode, `maxclients`)."""
+    """Returns why a connection ends whose server replied to nothing. A server that refuses connections says so at once,
+    before it reads anything (protected mode, `maxclients`)."""
     return str(reply) if isinstance(reply, hiredis.ReplyError) else "sent an invalid reply, unasked"
 
 
@@ -80,5 +80,5 @@ def in_words(error: Exception, server: object) -> str:
 
 
 def explain_login(error: Exception) -> str:
-    """Why AUTH failed, in our words only."""
+    """Returns why AUTH failed, in our words only."""
     return next((words for theirs, words in _WORDS if theirs in str(error)), NO_AUTH)

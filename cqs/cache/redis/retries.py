@@ -14,7 +14,8 @@ PAUSE_S = 0.1
 
 
 class Retries:
-    """The calls that wait for one server. Each is given up after a few minutes, or when the connection is closed."""
+    """Repeats calls in the background until one server accepts them. Each is given up after a few minutes, or when the
+    connection is closed."""
 
     def __init__(self, server: ScriptRunner) -> None:
         self._server = server

@@ -10,7 +10,7 @@ from cqs.cache.redis.replies import Reply
 
 
 class Script:
-    """A Lua script and its SHA-1, which EVALSHA takes."""
+    """Holds a Lua script and its SHA-1, which EVALSHA takes."""
 
     __slots__ = ("sha", "text")
 
@@ -20,7 +20,7 @@ class Script:
 
 
 class ScriptRunner(Protocol):
-    """One Redis server."""
+    """Runs Lua scripts on one Redis server, and keeps track of how much memory it has left."""
 
     @property
     def run_id(self) -> bytes:
@@ -31,16 +31,16 @@ class ScriptRunner(Protocol):
         """Runs one script as one atomic step. Raises CacheUnavailable."""
 
     async def regained(self) -> bool:
-        """After ConnectionLost: waits briefly for a new connection; whether there is one. Raises CacheUnavailable if
-        the connection was closed for good."""
+        """Waits briefly for a new connection after ConnectionLost, and returns whether there is one. Raises
+        CacheUnavailable if the connection was closed for good."""
 
     def has_room(self, size: int) -> bool:
-        """Whether the server may keep that many more bytes of content. If so they count as used until its memory is
-        next read."""
+        """Returns whether the server may keep that many more bytes of content. If so they count as used until its
+        memory is next read."""
 
     def add_entries(self, count: int) -> None:
-        """So many more entries count as using memory, until it is next read."""
+        """Counts so many more entries as using the server's memory, until that is next read."""
 
     @property
     def capacity(self) -> int | None:
-        """See `cqs.cache.interface.Window`."""
+        """How many messages a shard should hold while memory is short, else None (`cqs.cache.interface.Window`)."""

@@ -21,7 +21,7 @@ NO_MASTER = "no Sentinel names its master"
 
 
 class Connection(Protocol):
-    """What is needed here of `cqs.cache.redis.connection.Connection`."""
+    """Describes what is needed here of `cqs.cache.redis.connection.Connection`."""
 
     async def start(self) -> None: ...
 
@@ -51,7 +51,8 @@ async def find_master(address: Address, connect: Callable[[Address], Connection]
 
 
 async def _ask(sentinel: Address, address: Address, connect: Callable[[Address], Connection]) -> tuple[int, str, int]:
-    """Returns the epoch, host and port. Many Sentinels have no password, so it logs in only if it must."""
+    """Asks one Sentinel for the master's epoch, host and port. Many Sentinels have no password, so it logs in only if
+    it must."""
     link = connect(sentinel)
     try:
         await link.start()

@@ -61,7 +61,8 @@ _log = structlog.get_logger("cqs.redis")
 
 
 class RedisServer:
-    """A `ScriptRunner` over a connection. `budget_bytes`: used memory above which content is no longer kept."""
+    """Implements `ScriptRunner` over a connection with a circuit breaker, and watches the server's health.
+    `budget_bytes` is the used memory above which content is no longer kept."""
 
     def __init__(
         self,
@@ -84,7 +85,7 @@ class RedisServer:
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""
-        self._gate = gate
+        self._breaker = gate
         self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = self._memory_max = self._new_entries = 0
@@ -100,7 +101,7 @@ class RedisServer:
 
     @property
     def is_reached(self) -> bool:
-        return self._is_answering and not self._gate.is_open and not self._is_elsewhere
+        return self._is_answering and not self._breaker.is_open and not self._is_elsewhere
 
     @property
     def _is_answering(self) -> bool:
@@ -134,7 +135,7 @@ class RedisServer:
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
         if self._guest_index:
             keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
-        gate = self._gate
+        gate = self._breaker
         if self.required and self._is_elsewhere:
             raise CacheUnavailable(f"Redis {self.address}: {_ELSEWHERE}")
         if not gate.may_call(_now_ms()):
@@ -163,7 +164,7 @@ class RedisServer:
         return reply
 
     async def _discard_shard(self, keys: Sequence[bytes]) -> None:
-        """Redis does not undo what a failed script has written, so the shard that it worked on is made absent."""
+        """Makes the shard of a failed script absent, since Redis does not undo what the script has written."""
         if len(keys) == 2:  # The shard's state, and the vesting index.
             with contextlib.suppress(CacheUnavailable):
                 await self.link.call(b"UNLINK", keys[0])
@@ -213,13 +214,15 @@ class RedisServer:
 
     def _report(self, *problems: str) -> ServerReport:
         problems = (*problems, self._full) if self._full else problems
-        return ServerReport(problems=problems, budget_bytes=self._content_bytes_max, is_left_alone=self._gate.is_open)
+        return ServerReport(
+            problems=problems, budget_bytes=self._content_bytes_max, is_left_alone=self._breaker.is_open
+        )
 
     def _note_loss(self) -> None:
-        """A lost connection counts as one failure, however many calls were outstanding."""
+        """Counts a lost connection as one failure, however many calls were outstanding."""
         if self._losses != self.link.losses:
             self._losses = self.link.losses
-            self._gate.failed(_now_ms())
+            self._breaker.failed(_now_ms())
 
     async def _look_after(self) -> None:
         """Runs forever: checks whether the server is still fit, and how full it is. A check also serves as the
@@ -232,8 +235,8 @@ class RedisServer:
                     if self.link.is_connected and not isinstance(error, ConnectionLost | NoRoom):
                         self.link.give_up(in_words(error, self.address), is_refused=True)
                 else:
-                    if self._gate.is_open and self._gate.may_call(_now_ms()):
-                        self._gate.succeeded()
+                    if self._breaker.is_open and self._breaker.may_call(_now_ms()):
+                        self._breaker.succeeded()
             await asyncio.sleep(self._look_s)
 
     async def _tick(self) -> None:
@@ -248,7 +251,8 @@ class RedisServer:
             await asyncio.sleep(self._look_s)
 
     async def _examine(self, send: Send) -> None:
-        """Raises CacheUnavailable when the server may not be used."""
+        """Checks the server's settings, memory, incarnation and scripts. Raises CacheUnavailable when the server may
+        not be used."""
         fields = parse_info(await send(b"INFO"))
         check_fit(fields)
         self._note_memory(fields)
@@ -279,9 +283,10 @@ class RedisServer:
             raise CacheUnavailable(_ELSEWHERE)
 
     async def _greet(self, send: Send) -> None:
-        """Raises CacheUnavailable when the server is unhealthy, so that the connection is not used."""
+        """Checks the server on a new connection, and closes the circuit breaker. Raises CacheUnavailable when the
+        server is unhealthy, so that the connection is not used."""
         await self._examine(send)
-        self._gate.succeeded()
+        self._breaker.succeeded()
 
 
 def _now_ms() -> float:

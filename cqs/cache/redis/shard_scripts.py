@@ -14,7 +14,7 @@ from cqs.cache.wakeups import Reservation
 from cqs.sharding.shard import Shard
 
 
-def _nobody(_: Shard, __: int) -> None:
+def _reserve_nothing(_: Shard, __: int) -> None:
     return None
 
 
@@ -24,15 +24,16 @@ def _keys_of(shard: Shard) -> tuple[bytes, bytes]:
 
 
 class ShardScripts:
-    """Every script gets the time to use (empty: the server's own), the incarnation of the server, how long an idle
-    shard is kept, and the caller: the node, and how many of its receives are promised to the call."""
+    """Runs scripts on shards with the arguments that all of them take: the time to use (empty for the server's own),
+    the incarnation of the server, how long an idle shard is kept, and the calling node with the number of its receives
+    that are reserved for the call."""
 
     def __init__(self, server: ScriptRunner, keep_ms: int, now_ms: Callable[[], int] | None, node: bytes) -> None:
         self._server = server
         self._keep = b"%d" % keep_ms
         self._now_ms = now_ms
         self.node = node
-        self.reserve: Callable[[Shard, int], Reservation | None] = _nobody
+        self.reserve: Callable[[Shard, int], Reservation | None] = _reserve_nothing
 
     def run(self, script: Script, shard: Shard, *words: bytes | str | int) -> Coroutine[object, object, Reply]:
         """Runs the script on the shard. Raises CacheUnavailable."""
@@ -41,48 +42,48 @@ class ShardScripts:
     def run_freeing(
         self, script: Script, shard: Shard, count_max: int, *words: bytes | str | int
     ) -> Coroutine[object, object, Reply]:
-        """Like `run`, for a script that makes up to `count_max` messages ready: the caller must wake as many receives
-        of this node, if so many sleep, in the event loop iteration in which this returns; other nodes are notified of
-        the rest."""
+        """Runs a script that makes up to `count_max` messages ready. The caller must wake as many receives of this
+        node, if so many sleep, in the event loop iteration in which this returns; other nodes are notified of the
+        rest."""
         reserve = self.reserve(shard, count_max) if count_max else None
         if reserve is None:
             return self._run(script, shard, self.node, words)
-        return self._run_promised(reserve, script, shard, words)
+        return self._run_reserved(reserve, script, shard, words)
 
-    async def _run_promised(
+    async def _run_reserved(
         self, reserve: Reservation, script: Script, shard: Shard, words: tuple[bytes | str | int, ...]
     ) -> Reply:
         try:
-            return await self._run(script, shard, self._with(reserve), words)
+            return await self._run(script, shard, self._format_caller(reserve), words)
         finally:
             asyncio.get_running_loop().call_soon(reserve.release)
 
     @contextmanager
     def freeing(self, shard: Shard) -> Iterator[Callable[..., Coroutine[object, object, Reply]]]:
-        """`run_freeing` for several calls on this shard in succession, after all of which receives are woken: until
-        then no receive is promised to two calls."""
-        promises: list[Reservation] = []
+        """Yields a function like `run_freeing`, for several calls on this shard after all of which receives are woken.
+        Until then no receive is reserved for two calls."""
+        reservations: list[Reservation] = []
 
         def run(script: Script, count_max: int, *words: bytes | str | int) -> Coroutine[object, object, Reply]:
             reserve = self.reserve(shard, count_max) if count_max else None
             if reserve is None:
                 return self._run(script, shard, self.node, words)
-            promises.append(reserve)
-            return self._run(script, shard, self._with(reserve), words)
+            reservations.append(reserve)
+            return self._run(script, shard, self._format_caller(reserve), words)
 
         try:
             yield run
         finally:
-            for reserve in promises:
+            for reserve in reservations:
                 asyncio.get_running_loop().call_soon(reserve.release)
 
-    def _with(self, reserve: Reservation) -> bytes:
+    def _format_caller(self, reserve: Reservation) -> bytes:
         return b"%b %d" % (self.node, reserve.count)
 
     def _run(
-        self, script: Script, shard: Shard, who: bytes, words: tuple[bytes | str | int, ...]
+        self, script: Script, shard: Shard, caller: bytes, words: tuple[bytes | str | int, ...]
     ) -> Coroutine[object, object, Reply]:
-        return self._server.run(script, _keys_of(shard), (self._now(), self._server.run_id, self._keep, who, *words))
+        return self._server.run(script, _keys_of(shard), (self._now(), self._server.run_id, self._keep, caller, *words))
 
     def run_on_server(
         self, script: Script, shards: Sequence[Shard], *words: bytes | int

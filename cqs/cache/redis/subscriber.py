@@ -33,15 +33,17 @@ async def subscribe(send: Send, node: bytes) -> None:
 
 
 class Subscriber:
-    """The connection on which this node hears one server."""
+    """Keeps the pub/sub connection on which this node gets one server's wake-ups."""
 
-    def __init__(self, address: Address, rng: random.Random, node: bytes, hear: Callable[[bytes, bytes], None]) -> None:
+    def __init__(
+        self, address: Address, rng: random.Random, node: bytes, on_message: Callable[[bytes, bytes], None]
+    ) -> None:
         self._node = node
         self._connections = 0
-        self.link = Connection(address, rng, self._subscribe, on_push=lambda push: hear(push[1], push[2]))
+        self.link = Connection(address, rng, self._subscribe, on_push=lambda push: on_message(push[1], push[2]))
 
     async def watch(self, ping_s: float, wake_first: Callable[[], None]) -> None:
-        """Runs forever: checks the connection, and nudges when a notification may have been missed."""
+        """Checks the connection for ever, and calls `wake_first` when a notification may have been missed."""
         connections = self._connections
         while True:
             await asyncio.sleep(ping_s)

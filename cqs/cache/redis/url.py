@@ -23,8 +23,9 @@ from cqs.errors import ConfigError
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """`path` = a unix socket. `name` = what all nodes call it. With `sentinels`, the server is the master that they
-    know as `service`, and `host` and `port` are those of the first of them."""
+    """Says where a Redis server is, and how to log in. `path` is a unix socket, and `name` is what all nodes call the
+    server. With `sentinels`, the server is the master that they know as `service`, and `host` and `port` are those of
+    the first of them."""
 
     host: str = "127.0.0.1"
     port: int = 6379
@@ -96,14 +97,14 @@ def _parse_sentinels(url: str, ca_file: str | None) -> Address:
 
 
 def server_name(address: Address) -> str:
-    """The server's name, which depends neither on the spelling of its address nor on the credentials."""
+    """Returns the server's name, which depends neither on the spelling of its address nor on the credentials."""
     if address.name:
         return address.name
     return f"{address}/{address.database}" if address.database else str(address)
 
 
 def format_public(address: Address) -> str:
-    """The URL without user, password and name."""
+    """Returns the URL without user, password and name."""
     if address.path:
         return f"unix://{quote(address.path)}" + (f"?db={address.database}" if address.database else "")
     places = address.sentinels or [(address.host, address.port)]
@@ -114,7 +115,7 @@ def format_public(address: Address) -> str:
 
 
 def shown(url: str) -> str:
-    """The URL without its password, for logs and messages."""
+    """Returns the URL without its password, for logs and messages."""
     url = re.sub(r"(?i)([?&]password=)[^&#]*", r"\1***", url)
     head, at, tail = url.rpartition("@")
     scheme, mark, login = head.partition("://")

@@ -25,7 +25,8 @@ _log = structlog.get_logger("cqs.redis")
 
 
 class RedisWakeups:
-    """`Wakeups` of the node named in `scripts`, on one server. `holds`: whether a shard lives there."""
+    """Implements `Wakeups` with the pub/sub of one server, for the node named in `scripts`. `holds` says whether a
+    shard lives on that server."""
 
     def __init__(
         self,
@@ -38,7 +39,7 @@ class RedisWakeups:
         self._scripts = scripts
         self._holds = holds
         self._ping_s = ping_s
-        self._ear = Subscriber(address, rng, scripts.node, self._hear)
+        self._ear = Subscriber(address, rng, scripts.node, self._on_message)
         self._sleepers: ShardWaiters | None = None
         self._calls: set[asyncio.Future[Reply]] = set()
         self._watch: asyncio.Task[None] | None = None
@@ -46,10 +47,10 @@ class RedisWakeups:
     async def start(self) -> None:
         """Subscribes; keeps retrying if the server can't be reached."""
         await self._ear.link.start()
-        self._watch = asyncio.create_task(self._ear.watch(self._ping_s, self._nudge))
+        self._watch = asyncio.create_task(self._ear.watch(self._ping_s, self._wake_first))
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Ends the subscription. Idempotent."""
         if self._watch is not None:
             self._watch.cancel()
             await asyncio.gather(self._watch, *self._calls, return_exceptions=True)
@@ -68,15 +69,15 @@ class RedisWakeups:
         return f"{NO_PUB_SUB}: {self._ear.link.reason}" if self._ear.link.is_refused else ""
 
     def forward(self, shard: Shard, count: int) -> None:
-        self._start(self._ring(shard, count))
+        self._start(self._send_wakeups(shard, count))
 
     def end(self, shard: Shard, queue_uid: int) -> None:
         with contextlib.suppress(CacheUnavailable):
             self._start(self._ear.link.call(b"PUBLISH", keys.NEWS, b"ended %d" % queue_uid))
 
-    async def _ring(self, shard: Shard, count: int) -> Reply:
-        """States whether any receive sleeps here at the moment of sending: one that looks later registers this node
-        again. One whose first look is in progress must repeat it:
+    async def _send_wakeups(self, shard: Shard, count: int) -> Reply:
+        """Passes wake-ups on to other nodes. States whether any receive sleeps here at the moment of sending: one that
+        looks later registers this node again. One whose first look is in progress must repeat it:
 
             receive                      this node                     Redis
             ───────                      ─────────                     ─────
@@ -100,10 +101,10 @@ class RedisWakeups:
         if not task.cancelled() and task.exception() is not None:
             _log.debug("ring_lost", reason=str(task.exception()))
 
-    def _hear(self, channel: bytes, news: bytes) -> None:
+    def _on_message(self, channel: bytes, payload: bytes) -> None:
         if self._sleepers is None:
             return
-        word, _, rest = news.partition(b" ")
+        word, _, rest = payload.partition(b" ")
         if channel != keys.NEWS:
             shard, count = keys.parse_shard(word), int(rest)
             woken = self._sleepers.wake(shard, count)
@@ -114,6 +115,6 @@ class RedisWakeups:
         elif word == b"ended":
             self._sleepers.end(int(rest))
 
-    def _nudge(self) -> None:
+    def _wake_first(self) -> None:
         if self._sleepers is not None:
             self._sleepers.wake_first(self._holds)

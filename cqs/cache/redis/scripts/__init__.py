@@ -22,13 +22,13 @@ _INCLUDE = re.compile(r"^ *-- include: (.+)$", re.MULTILINE)
 
 @cache
 def load(name: str) -> Script:
-    """The script with this name, ready to run."""
+    """Returns the script with this name, ready to run."""
     assert name in NAMES
     return Script(_text(name))
 
 
 def all_scripts() -> list[Script]:
-    """Every script, to be loaded into a server in advance."""
+    """Returns every script, to be loaded into a server in advance."""
     return [load(name) for name in NAMES]
 
 
