@@ -45,7 +45,7 @@ _log = structlog.get_logger("cqs.activity")
 
 @dataclass(eq=False, kw_only=True)
 class Activity:
-    """Writes and reads marks, and remembers the active queues by storage id."""
+    """Tracks which queues may hold messages, through marks that all nodes write to the store before they send."""
 
     clock: Clock
     cluster: Cluster
@@ -61,11 +61,11 @@ class Activity:
         self._retry_s = self._complete_s = float("-inf")
 
     def __contains__(self, queue: Queue) -> bool:
-        """Whether the queue is active: it may hold messages, as far as this node knows."""
+        """Returns whether the queue is active: it may hold messages, as far as this node knows."""
         return queue.storage_id in self._active
 
     def was_active(self, queue: Queue) -> bool:
-        """Whether the queue was already active two polls ago."""
+        """Returns whether the queue was already active two polls ago."""
         return queue.storage_id in self._were_active[0]
 
     @property
@@ -77,11 +77,12 @@ class Activity:
         return self._to_queues(self._active)
 
     def list_marked(self) -> list[Queue]:
-        """The queues that have lately been given messages, as of the last read."""
+        """Returns the queues that have lately been given messages, as of the last read."""
         return self._to_queues(self._marked)
 
     async def mark(self, queue: Queue) -> None:
-        """Await this before messages are added to the queue in the store. Never raises."""
+        """Records in the store, once a period, that the queue is being sent to. Await this before messages are added to
+        the queue in the store. Never raises."""
         storage_id, period = queue.storage_id, self.clock.now_ms() // PERIOD_MS
         own = self._own.get(storage_id)
         if own == period + 1 and self._is_shared:
@@ -110,7 +111,7 @@ class Activity:
         return self.clock.now_ms() % PERIOD_MS >= moment_ms
 
     def add(self, queue: Queue) -> None:
-        """The queue holds messages, or may."""
+        """Records that the queue holds messages, or may."""
         self._active.add(queue.storage_id)
 
     def record(self, queue: Queue, snapshot: ShardSummary) -> None:

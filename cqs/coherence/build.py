@@ -61,7 +61,7 @@ from cqs.util.tasks import Background
 
 
 class Coherence:
-    """The mechanisms of one node."""
+    """Builds and holds one node's mechanisms that keep the cache consistent with the store."""
 
     def __init__(
         self,

@@ -19,6 +19,8 @@ from cqs.sharding.shard import shard_of
 
 @dataclass(eq=False, kw_only=True)
 class CacheUpdates:
+    """Applies stored sends and deletes to the cache, and wakes the receives that wait for them."""
+
     cache: QueueCache
     waiters: Waiters
     epochs: Epochs
@@ -31,8 +33,8 @@ class CacheUpdates:
         self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
     ) -> bool:
         """Adds stored messages to their shard, or starts its fill. `epoch` was observed before the store was written or
-        read. Never raises. False: the shard was not ready or did not confirm, so another node may have purged or
-        deleted the queue."""
+        read. Never raises. Returns False if the shard was not ready or did not confirm, so another node may have purged
+        or deleted the queue."""
         if not entries:
             return True
         try:
@@ -51,8 +53,8 @@ class CacheUpdates:
         return residency is Residency.READY
 
     async def remove(self, queue: Queue, addresses: Sequence[int]) -> int | None:
-        """Removes messages that the store no longer has from their shard. Never raises. Returns how many the shard had;
-        None: it did not confirm."""
+        """Removes messages that the store no longer has from their shard. Never raises. Returns how many the shard had,
+        or None if it did not confirm."""
         if not addresses:
             return 0
         shard = shard_of(queue)
@@ -83,7 +85,8 @@ class CacheUpdates:
         await self.remove(queue, [address for address, own in numbers.items() if held.get(address, own) == own])
 
     async def look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
-        """An unreachable cache knows none of them."""
+        """Returns the cache's entry of each message, or None for one that it lacks. An unreachable cache knows none of
+        them."""
         try:
             return await self.cache.lookup(shard_of(queue), addresses)
         except CacheUnavailable:

@@ -25,7 +25,7 @@ _log = structlog.get_logger("cqs.expiry")
 
 
 class ClockGuard:
-    """Notices nothing before `start`."""
+    """Detects steps of the wall clock, and says how far it may be ahead. It notices no step before `start`."""
 
     def __init__(self, clock: Clock, store: Store, second: Clock | None = None) -> None:
         self._clock, self._store, self._second = clock, store, second
@@ -43,7 +43,8 @@ class ClockGuard:
         """Called with each step (ms) of the clock. A long stop between two runs is none."""
 
     async def start(self) -> None:
-        """Raises StoreUnavailable."""
+        """Begins to watch the clock, and compares it with the time that the last run stored. Raises
+        StoreUnavailable."""
         last_ms, self._ahead_ms, self._jumped_ms = await self._store.read_clock()
         self.last_run_ms = last_ms
         self._offset_ms, now_ms = self._measure_offset_ms(), self._clock.now_ms()
@@ -60,7 +61,7 @@ class ClockGuard:
             self._offset_ms = offset_ms
 
     def read(self) -> ClockState:
-        """Looks, and tells what is doubted now."""
+        """Checks for a step, and returns the time and how far it may be ahead."""
         state = self._read_jumps()
         lead_ms = 0 if self._second is None else state.now_ms - self._second.now_ms()
         if lead_ms <= max(JUMP_MS, state.ahead_ms):

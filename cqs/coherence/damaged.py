@@ -35,7 +35,7 @@ _log = structlog.get_logger("cqs.damage")
 
 @dataclass(eq=False, kw_only=True)
 class DamagedMessages:
-    """Those that this node has met."""
+    """Reports the unreadable messages that this node has met, and has them deleted when they expire."""
 
     clock: Clock
     store: Store
@@ -54,7 +54,8 @@ class DamagedMessages:
         return counts
 
     def describe_trouble(self) -> str:
-        """Returns "" if there is none. It names no queue, since anybody may read /ready."""
+        """Tells an operator how many messages are set aside; returns "" if none is. It names no queue, since anybody
+        may read /ready."""
         if not (count := self.count().total()):
             return ""
         return (
@@ -64,7 +65,7 @@ class DamagedMessages:
         )
 
     async def run(self) -> None:
-        """Checks for ever."""
+        """Calls `check` every CHECK_S, for ever."""
         while True:
             await self.clock.sleep(CHECK_S)
             await self.check()

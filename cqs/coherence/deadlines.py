@@ -41,7 +41,8 @@ SETTLE_S = 0.1
 
 @dataclass(eq=False, kw_only=True)
 class Deadlines:
-    """Coroutines raise StoreUnavailable, OutcomeUnknown; the next call goes on where this one failed."""
+    """Moves leases and delays back after the clock was set back, so that they do not end late. Coroutines raise
+    StoreUnavailable, OutcomeUnknown; the next call goes on where this one failed."""
 
     clock: Clock
     store: Store
@@ -62,7 +63,7 @@ class Deadlines:
         """The storage ids whose shards still have the old deadlines."""
 
     def is_outdated(self) -> bool:
-        """Whether `correct` must be awaited before a lease is given or changed."""
+        """Returns whether `correct` must be awaited before a lease is given or changed."""
         self.guard.look()
         return self.guard.set_back_ms > 0
 
@@ -80,7 +81,8 @@ class Deadlines:
         await self.guard.save(every_ms)
 
     async def correct(self) -> None:
-        """A shard whose cache is unreachable is left to the next call."""
+        """Stores the corrected deadlines, and refills the shards. A shard whose cache is unreachable is left to the
+        next call."""
         async with self._correcting:
             while self.is_outdated():
                 by_ms = self.guard.set_back_ms

@@ -15,8 +15,9 @@ from cqs.store.interface import LocalStore, Store
 async def delete_from_store(
     store: Store, listener: EventListener, parts: Sequence[tuple[Queue, Sequence[int]]]
 ) -> None:
-    """As the store's `delete`; several parts need a `LocalStore`. If the outcome is unknown, also because a stopping
-    server cancelled the call, that is reported to the listener. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
+    """Deletes messages from the store in one call; several parts need a `LocalStore`. If the outcome is unknown, also
+    because a stopping server cancelled the call, that is reported to the listener. Idempotent. Raises StoreUnavailable,
+    OutcomeUnknown."""
     try:
         await (store.delete(*parts[0]) if len(parts) == 1 else cast(LocalStore, store).delete_all(parts))
     except (OutcomeUnknown, asyncio.CancelledError):

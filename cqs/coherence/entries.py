@@ -28,14 +28,15 @@ from cqs.store.interface import READ_AT_ONCE, Lease, Store, Stored
 
 @dataclass(eq=False, kw_only=True)
 class Entries:
-    """Builds entries by a queue's newest settings: it may have been changed while a message was being stored."""
+    """Builds the cache's entries for new or stored messages. It goes by a queue's newest settings, which may have
+    changed while a message was being stored."""
 
     clock: Clock
     store: Store
     registry: Registry
 
     def build_new(self, queue: Queue, messages: Sequence[Message]) -> list[Entry]:
-        """The entries of messages that were stored a moment ago and have not been received yet."""
+        """Builds the entries of messages that were stored a moment ago and have not been received yet."""
         is_fifo = queue.settings.is_fifo
         newest = self.registry.get_newest(queue) if is_fifo else queue
         entries = []
@@ -47,7 +48,7 @@ class Entries:
         return entries
 
     async def load(self, queue: Queue, addresses: Sequence[int]) -> list[Entry]:
-        """The entries of those messages that the store has, with their leases and without contents. Raises
+        """Reads the entries of those messages that the store has, with their leases and without contents. Raises
         StoreUnavailable."""
         found = await self.store.describe(queue, addresses) if addresses else []
         leases = await self.store.leases(queue, [one.address for one in found]) if found else []
@@ -55,15 +56,15 @@ class Entries:
         return [to_entry(newest, replace(one, lease=lease), now_ms) for one, lease in zip(found, leases, strict=True)]
 
     async def scan(self, queue: Queue, start: int = 0) -> AsyncIterator[list[Entry]]:
-        """The entries of the stored messages from an address on, in its order; expired ones too. Raises
+        """Yields the entries of the stored messages from an address on, in its order; expired ones too. Raises
         StoreUnavailable."""
         async for page in self.store.scan(queue, start):
             now_ms = self.clock.now_ms()
             yield [to_entry(queue, stored, now_ms) for stored in page]
 
     async def filter_intact(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
-        """Those that the store has undamaged. That takes reading their contents, which also completes a write in
-        doubt (`MessageStore.reads_confirm`). Raises StoreUnavailable."""
+        """Returns the addresses of the messages that the store has undamaged. That takes reading their contents, which
+        also completes a write in doubt (`MessageStore.reads_confirm`). Raises StoreUnavailable."""
         intact: list[int] = []
         for start in range(0, len(addresses), READ_AT_ONCE):
             intact += [one.address for one in await self.store.read(queue, addresses[start : start + READ_AT_ONCE])]
@@ -71,7 +72,8 @@ class Entries:
 
 
 def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
-    """An entry without content, in flight until its lease expires. An expired lease still counts as a receive."""
+    """Builds an entry without content, in flight until its lease expires. An expired lease still counts as a
+    receive."""
     entry = Entry(address=stored.address, sent_ms=stored.sent_ms, group=stored.group, sequence=stored.sequence)
     lease = stored.lease
     if queue.pool is not None:
@@ -92,14 +94,16 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
 
 
 def to_state(queue: Queue, lease: Lease) -> State:
-    """The state of a message while this lease lasts. One without a receive is from `cqs.coherence.deadlines`."""
+    """Returns the state of a message while this lease lasts. One without a receive is from
+    `cqs.coherence.deadlines`."""
     is_delayed = not lease.receive_number or (queue.pool is not None and not lease.first_receive_ms)
     return State.DELAYED if is_delayed else State.IN_FLIGHT
 
 
 def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:
-    """0 = not delayed, even if it was sent by a clock that has been set back since. On a FIFO queue the current delay
-    also applies to messages sent before it was set (SQS); on a standard queue it does not."""
+    """Returns when a message's delay ends, or 0 if it has none, even if its sender's clock has been set back since. On
+    a FIFO queue the current delay also applies to messages sent before it was set (SQS); on a standard queue it does
+    not."""
     if not queue.settings.is_fifo:
         return visible_ms
     delay_ms = queue.settings.delay_ms
@@ -107,7 +111,7 @@ def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:
 
 
 def to_leases(received: Sequence[Received]) -> list[Lease]:
-    """The lease of each receive."""
+    """Returns the lease of each receive."""
     return [
         Lease(one.address, one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
         for one in received
@@ -115,18 +119,19 @@ def to_leases(received: Sequence[Received]) -> list[Lease]:
 
 
 def to_released_lease(received: Received) -> Lease:
-    """The lease to store when a receive is undone, so that after a cache loss it neither hides the message nor
+    """Returns the lease to store when a receive is undone, so that after a cache loss it neither hides the message nor
     counts."""
     count = received.receive_count - 1
     return Lease(received.address, 0, count, received.first_receive_ms if count else 0, received.receive_number)
 
 
 def to_requeued_lease(lease: Lease, is_counted: bool) -> Lease:
-    """In a pool, a lease without a first receive keeps its message delayed, not in flight."""
+    """Returns the lease to store for a requeued message. In a pool, a lease without a first receive keeps its message
+    delayed, not in flight."""
     count = max(0, lease.receive_count - (not is_counted))
     return Lease(lease.address, lease.hidden_until_ms, count, 0, lease.receive_number)
 
 
 def to_changed_lease(entry: Entry, until_ms: int) -> Lease:
-    """The lease of a message in flight, with a new end."""
+    """Returns the lease of a message in flight, with a new end."""
     return Lease(entry.address, until_ms, entry.receive_count, entry.first_receive_ms, entry.receive_number)

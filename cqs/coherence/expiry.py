@@ -67,7 +67,8 @@ class _Hold(NamedTuple):
 
 @dataclass(eq=False, kw_only=True)
 class Expiry:
-    """Works in the background, one batch at a time, so that a million messages expiring at once delay no send."""
+    """Deletes or dead-letters the messages whose retention has ended. Works in the background, one batch at a time, so
+    that a million messages expiring at once delay no send."""
 
     clock: Clock
     store: Store
@@ -97,11 +98,11 @@ class Expiry:
         return self.is_tag_on and queue.dead_letters_expired
 
     def may_hold(self, queue: Queue) -> bool:
-        """Whether those of its messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
+        """Returns whether those of its messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
         return self.is_dead_lettering(queue) or self.guard.read().ahead_ms > 0 or queue.storage_id in self._held
 
     async def read_earlier_clock_ms(self) -> int:
-        """The earlier of this node's clock and the store's. Raises StoreUnavailable."""
+        """Returns the earlier of this node's clock and the store's. Raises StoreUnavailable."""
         return self.clock.now_ms() if self.cluster.is_standalone else min(await self._read_clocks_ms())
 
     async def _read_clocks_ms(self) -> tuple[int, int]:
@@ -117,7 +118,7 @@ class Expiry:
             self.background.start_in_turn("delete_expired", self.remove_pending)
 
     def is_behind(self, queue: Queue) -> bool:
-        """Whether so many of its messages wait to be deleted that nobody should look for more."""
+        """Returns whether so many of its messages wait to be deleted that nobody should look for more."""
         return len(self.pending.get(queue.storage_id, (queue, ()))[1]) >= PENDING_MAX
 
     def retry(self) -> None:
@@ -127,15 +128,15 @@ class Expiry:
             self.background.start_in_turn("delete_expired", self.remove_pending)
 
     async def run(self) -> None:
-        """Checks for ever."""
+        """Calls `check` every CHECK_S, for ever."""
         while True:
             await self.clock.sleep(CHECK_S)
             with suppress(CqsError):
                 await self.check()
 
     async def check(self) -> None:
-        """Has held messages found again once something has changed for them. Raises CacheUnavailable, StoreUnavailable,
-        OutcomeUnknown; they stay held then."""
+        """Reloads the shards with held messages whose reason for being held has changed. Raises CacheUnavailable,
+        StoreUnavailable, OutcomeUnknown; they stay held then."""
         for storage_id, hold in list(self._held.items()):
             queue = self.registry.of_storage(storage_id)
             if queue is None:
@@ -149,7 +150,7 @@ class Expiry:
                     raise
 
     def list_troubles(self) -> list[str]:
-        """Why messages are held, as sentences."""
+        """Returns why messages are held, as sentences."""
         troubles = []
         if ahead_ms := max([hold.ahead_ms for hold in self._held.values()], default=0):
             state = self.guard.read()
@@ -166,8 +167,8 @@ class Expiry:
         return troubles
 
     async def remove_pending(self) -> None:
-        """Queues take turns batch by batch, so that a slow or failing one holds up no other. What is left over waits
-        for `retry`."""
+        """Removes the scheduled messages from the store. Queues take turns batch by batch, so that a slow or failing
+        one holds up no other. What is left over waits for `retry`."""
         async with self._removing:
             postponed: set[int] = set()
             while (storage_id := next((one for one in self.pending if one not in postponed), None)) is not None:
@@ -186,8 +187,8 @@ class Expiry:
                         self.pending[storage_id] = queue, addresses
 
     async def _remove(self, known: Queue, addresses: Sequence[int]) -> bool:
-        """Goes by the queue as it is stored: another node may just have tagged it, or lengthened its retention.
-        Idempotent. False: to be repeated later."""
+        """Deletes, dead-letters or holds one batch. It goes by the queue as it is stored: another node may just have
+        tagged it, or lengthened its retention. Idempotent. Returns False if it must be repeated later."""
         if self.cluster.membership.exclusion.refusal:
             return False
         await self.registry_sync.read_current(known.key)
@@ -208,8 +209,8 @@ class Expiry:
         return True
 
     async def _is_agreed(self, queue: Queue) -> bool:
-        """Whether no other data centre may have given the queue a longer retention, or the tag. If one may, the sweep
-        finds the messages again."""
+        """Returns whether no other data centre may have given the queue a longer retention, or the tag. If one may, the
+        sweep finds the messages again."""
         if (store := self.cluster.global_store) is None:
             return True
         try:
@@ -219,8 +220,8 @@ class Expiry:
             return False
 
     async def _filter_expired(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
-        """The address shows a message's age, but a moved message may be older, so messages with recent addresses are
-        read."""
+        """Returns the addresses of the messages that may be removed for their age. The address shows a message's age,
+        but a moved message may be older, so messages with recent addresses are read."""
         clocks_ms, kept_ms = await self._read_clocks_ms(), queue.settings.retention_ms - SKEW_MS_MAX
         oldest_ms, recent_ms = min(clocks_ms) - kept_ms, max(clocks_ms) - kept_ms
         expired = [address for address in addresses if ids.ms_of(address) <= oldest_ms]
@@ -237,7 +238,7 @@ class Expiry:
         return expired
 
     def _hold(self, queue: Queue, doubted: Sequence[Stored]) -> list[int]:
-        """For messages that are too old only with the doubted jump. Returns those that are not held."""
+        """Holds messages that are too old only with the doubted jump. Returns those that are not held."""
         first_ms = self.guard.read().jumped_ms - self.is_dead_lettering(queue) * queue.settings.retention_ms
         expired = [message.address for message in doubted if message.sent_ms >= first_ms]
         if len(expired) < len(doubted):

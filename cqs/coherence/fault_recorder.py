@@ -34,7 +34,8 @@ _CACHED_MAX = 10_000
 
 @dataclass(eq=False, kw_only=True)
 class FaultRecorder:
-    """One node's faults that are not in its journal yet. Does nothing before `attach`, and never raises."""
+    """Records outages, lost caches and restarts in the journal, so that the audit can explain their effects. Does
+    nothing before `attach`, and never raises."""
 
     clock: Clock
     cluster: Cluster
@@ -111,7 +112,7 @@ class FaultRecorder:
             self._restarted.discard(shard)
 
     def has_seen(self, queue: Queue) -> bool:
-        """Whether this node knows that the queue has had a shard lately."""
+        """Returns whether this node knows that the queue has had a shard lately."""
         return self.cluster.is_standalone or shard_of(queue) in self._cached or self.activity.was_active(queue)
 
     def note_uncached(self, queue: Queue, began_ms: int, sent_ms: int, is_lost: bool) -> None:
@@ -125,7 +126,8 @@ class FaultRecorder:
             self.note(faults.CACHE_LOST, self.cluster.locate(shard) or f"the cache of {self._node}", began_ms, shard)
 
     def _find_move(self, shard: Shard) -> tuple[str, str] | None:
-        """The kind and subject of the fault, if the shard's home is elsewhere or it has just changed its place."""
+        """Returns the kind and subject of the fault, if the shard's home is elsewhere or it has just changed its
+        place."""
         homes, router, since_ms = self.cluster.homes, self.cluster.router, self.clock.now_ms() - MOVE_MS
         if homes is not None and (home := homes.get_known(shard)) is not None:
             if home.datacenter != homes.datacenter:

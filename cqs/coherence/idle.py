@@ -42,7 +42,8 @@ _EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
 @dataclass(eq=False, kw_only=True)
 class IdleQueues:
-    """Knows which queues are idle, by their shards; none is before `begin`."""
+    """Drops the shards of empty, unused queues from the cache, and recreates them before a write. No queue is idle
+    before `begin`."""
 
     clock: Clock
     cache: QueueCache
@@ -63,7 +64,7 @@ class IdleQueues:
         return self._active is not None and shard not in self._active
 
     def begin(self, active: Iterable[Queue]) -> None:
-        """From now on all other queues are idle."""
+        """Makes all queues idle but these."""
         self._active = set(map(shard_of, active))
 
     async def drop_leftovers(self) -> None:
@@ -96,19 +97,20 @@ class IdleQueues:
             self.mark_written(shard)
 
     def mark_written(self, shard: Shard) -> None:
-        """The store may have messages of it. Also for a write that took so long that its shard has been evicted."""
+        """Records that the store may have messages of the shard, even if it was evicted during a slow write."""
         if self._active is not None:
             self._active.add(shard)
             self.written.add(shard)
 
     def forget(self, shard: Shard) -> None:
-        """Its queue was purged or deleted, and the cache has dropped it."""
+        """Forgets a shard that the cache has dropped because its queue was purged or deleted."""
         for shards in (self._active or set(), self.written, self._empty):
             shards.discard(shard)
         self.epochs.forget(shard)
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        """As the cache's, but the shard of an idle queue counts as ready and empty, without an epoch."""
+        """Returns the cache's summary of each shard. That of an idle queue counts as ready and empty, without an
+        epoch."""
         summaries = await self.cache.survey(shards)
         return [
             _EMPTY if summary and shard in self else summary for shard, summary in zip(shards, summaries, strict=True)

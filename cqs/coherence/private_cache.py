@@ -17,7 +17,8 @@ _Call = Callable[..., Awaitable[object]]
 
 
 def fence_private(cache: QueueCache, exclusion: Exclusion) -> QueueCache:
-    """Returns a shared cache as it is. Shards can always be dropped."""
+    """Wraps a private cache so that its calls raise CacheUnavailable while this node may not serve. Returns a shared
+    cache as it is. Shards can always be dropped."""
 
     def fence(name: str, call: _Call) -> _Call:
         async def fenced(*args: object, **named: object) -> object:

@@ -31,8 +31,8 @@ _NONE: Mapping[str, Queue] = {}
 
 
 class Registry:
-    """Queues by name, by uid, in order of their names, and by their dead-letter queue. The keys are the queues' own
-    fields, so that a queue costs only its slots."""
+    """Indexes queues by name, by uid, in order of their names, and by their dead-letter queue. The keys are the queues'
+    own fields, so that a queue costs only its slots."""
 
     def __init__(self) -> None:
         self._by_account: dict[str, dict[str, Queue]] = {}
@@ -53,11 +53,11 @@ class Registry:
 
     @property
     def uids(self) -> Collection[int]:
-        """Of all queues; a live view."""
+        """The uids of all queues, as a live view."""
         return self._by_uid.keys()
 
     def list_shards(self) -> list[Queue]:
-        """Every shard of every queue."""
+        """Returns every shard of every queue."""
         further = [self._by_uid[uid].with_shard(number) for uid, number in self._shards.values()]
         return [*self._by_uid.values(), *further]
 
@@ -71,14 +71,14 @@ class Registry:
         return self.get(key) is not None
 
     def find(self, key: QueueName) -> Queue:
-        """The queue of that name; raises QueueDoesNotExist."""
+        """Returns the queue of that name; raises QueueDoesNotExist."""
         queue = self._by_account.get(key.account, _NONE).get(key.name)
         if queue is None:
             raise QueueDoesNotExist
         return queue
 
     def has_uid(self, uid: int) -> bool:
-        """Whether a queue has this uid, or a recently discarded one had it."""
+        """Returns whether a queue has this uid, or a recently discarded one had it."""
         return uid in self._by_uid or uid in self._discarded
 
     def of_arn(self, arn: str) -> Queue | None:
@@ -86,26 +86,26 @@ class Registry:
         return None if key is None else self.get(key)
 
     def dead_letter_queue(self, queue: Queue) -> Queue | None:
-        """Its dead-letter queue; None if it has none configured, that does not exist, or it is the queue itself, whose
-        messages then stay where they are."""
+        """Returns the queue's dead-letter queue. Returns None if it has none configured, that does not exist, or it is
+        the queue itself, whose messages then stay where they are."""
         redrive = queue.settings.redrive
         target = None if redrive is None else self.of_arn(redrive.target_arn)
         return None if target is None or target.uid == queue.uid else target
 
     def get_receives_max(self, queue: Queue) -> int:
-        """After how many receives a message goes to the dead-letter queue; 0 = never."""
+        """Returns after how many receives a message goes to the dead-letter queue; 0 means never."""
         redrive = queue.settings.redrive
         return 0 if redrive is None or self.dead_letter_queue(queue) is None else redrive.receive_count_max
 
     def get_newest(self, queue: Queue) -> Queue:
-        """The newest version of the queue that this node knows; the one given if it is gone."""
+        """Returns the newest version of the queue that this node knows; the one given if it is gone."""
         return self._by_uid.get(queue.uid, queue).with_shard(queue.shard)
 
     def of_uid(self, uid: int) -> Queue | None:
         return self._by_uid.get(uid)
 
     def of_storage(self, storage_id: int) -> Queue | None:
-        """The shard whose current generation has this storage id; None if its queue was purged or deleted."""
+        """Returns the shard whose current generation has this storage id; None if its queue was purged or deleted."""
         queue = self._by_uid.get(storage_id >> GENERATION_BITS)
         if queue is None and (found := self._shards.get(storage_id >> GENERATION_BITS)):
             queue = self._by_uid[found[0]].with_shard(found[1])
@@ -159,28 +159,30 @@ class Registry:
             del self._discarded[queue.uid]
 
     def list_accounts(self) -> list[str]:
-        """The accounts that have queues."""
+        """Returns the accounts that have queues."""
         return list(self._names)
 
     def of_account(self, account: str) -> list[Queue]:
-        """All queues of the account, in order."""
+        """Returns all queues of the account, in order."""
         return list(map(self._by_account.get(account, _NONE).__getitem__, self._names.get(account, ())))
 
     def page(self, account: str, prefix: str, after: str, limit: int) -> list[Queue]:
-        """Up to `limit` queues of the account whose names start with `prefix` and sort above `after`, in order."""
+        """Returns up to `limit` queues of the account whose names start with `prefix` and sort above `after`, in
+        order."""
         names = self._names.get(account, [])
         start = max(bisect_left(names, prefix), bisect_right(names, after))
         chosen = [name for name in names[start : start + limit] if name.startswith(prefix)]
         return [self._by_account[account][name] for name in chosen]
 
     def sources(self, target: Queue, after: str, limit: int) -> list[Queue]:
-        """Up to `limit` queues that have `target` as their dead-letter queue and names above `after`, in order."""
+        """Returns up to `limit` queues that have `target` as their dead-letter queue and names above `after`, in
+        order."""
         names = self._sources.get(target.key, [])
         start = bisect_right(names, after)
         return [self._by_account[target.account][name] for name in names[start : start + limit]]
 
     def bereft(self, account: str) -> list[Queue]:
-        """Queues of the account whose dead-letter queue does not exist."""
+        """Returns queues of the account whose dead-letter queue does not exist."""
         gone = [names for key, names in self._sources.items() if key.account == account and not self.has(key)]
         return [self._by_account[account][name] for names in gone for name in names]
 
@@ -201,7 +203,7 @@ class Registry:
 
 
 def _target_of(queue: Queue) -> QueueName | None:
-    """The name of its dead-letter queue, if it has one; SQS requires it to be in the queue's own account."""
+    """Returns the name of its dead-letter queue, if it has one; SQS requires it to be in the queue's own account."""
     redrive = queue.settings.redrive
     target = name_of_arn(redrive.target_arn) if redrive is not None else None
     return target if target is not None and target.account == queue.account else None

@@ -68,8 +68,8 @@ _log = structlog.get_logger("cqs.registry")
 
 @dataclass(eq=False, kw_only=True)
 class RegistrySync:
-    """Finds, re-reads and announces queues. Methods that read raise StoreUnavailable; those that announce never
-    raise."""
+    """Announces this node's changes of queues, and applies those of other nodes to the registry. Methods that read
+    raise StoreUnavailable; those that announce never raise."""
 
     clock: Clock
     store: Store
@@ -90,7 +90,7 @@ class RegistrySync:
         """Subjects of changes that were announced beforehand, and until when to look for them."""
 
     async def find(self, key: QueueName) -> Queue:
-        """The queue of that name, even if it was created through another node a moment ago. Raises
+        """Returns the queue of that name, even if it was created through another node a moment ago. Raises
         QueueDoesNotExist."""
         queue = self.registry.get(key)
         if queue is None:
@@ -111,40 +111,43 @@ class RegistrySync:
         return await self._refresh(key)
 
     async def read_current(self, key: QueueName) -> Queue | None:
-        """The queue of that name as it is now, even if another node changed, purged or deleted it a moment ago."""
+        """Returns the queue of that name as it is now, even if another node changed, purged or deleted it a moment
+        ago."""
         return self.registry.get(key) if self.cluster.is_standalone else await self._refresh(key)
 
     async def reread(self, queue: Queue) -> Queue:
-        """The same shard, as the queue is now. Raises QueueDoesNotExist if it is gone, also if its name is reused."""
+        """Returns the same shard, as the queue is now. Raises QueueDoesNotExist if it is gone, also if its name is
+        reused."""
         found = await self.read_current(queue.key)
         if found is None or found.uid != queue.uid:
             raise QueueDoesNotExist
         return found.with_shard(queue.shard)
 
     async def is_current(self, queue: Queue) -> bool:
-        """Whether no node has purged or deleted this generation of the queue."""
+        """Returns whether no node has purged or deleted this generation of the queue."""
         found = await self.read_current(queue.key)
         return found is not None and (found.uid, found.generation) == (queue.uid, queue.generation)
 
     def is_stale(self, key: QueueName) -> bool:
-        """Whether another node may have acknowledged a purge or deletion of the queue that this node has missed."""
+        """Returns whether another node may have acknowledged a purge or deletion of the queue that this node has
+        missed."""
         return self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
 
     async def announce_changed(self, queue: Queue) -> None:
-        """The queue is new or has a new version."""
+        """Announces that the queue is new or has a new version."""
         await self._announce(CHANGED, queue, queue.version)
 
     async def announce_changing(self, queue: Queue) -> None:
-        """This version of the queue is about to be replaced or deleted."""
+        """Announces that this version of the queue is about to be replaced or deleted."""
         await self._announce(CHANGING, queue, queue.version)
 
     async def announce_gone(self, queue: Queue) -> None:
-        """The queue was deleted."""
+        """Announces that the queue was deleted."""
         await self._announce(GONE, queue, queue.version)
 
     async def announce_in_doubt(self, queue: Queue) -> None:
-        """The outcome of a change, purge or deletion is unknown: all nodes, including this one, re-read the queue at
-        their next heartbeat."""
+        """Announces that the outcome of a change, purge or deletion is unknown: all nodes, including this one, re-read
+        the queue at their next heartbeat."""
         await self._announce(CHANGED, queue, _ANY_VERSION)
 
     async def _announce(self, kind: str, queue: Queue, version: int) -> None:
@@ -157,12 +160,13 @@ class RegistrySync:
             await self.clock.sleep(SYNC_MS / 1_000)
 
     async def check_not_purged(self, queue: Queue) -> None:
-        """After a send. Raises ServiceUnavailable if it went to an old generation, and as `reread`."""
+        """Checks after a send that it did not go to a purged generation. Raises ServiceUnavailable if it did, and as
+        `reread`."""
         if (await self.reread(queue)).storage_id != queue.storage_id:
             raise ServiceUnavailable(f"{queue.name} was purged while this was sent. Send it again.")
 
     async def finish_purge(self, queue: Queue) -> None:
-        """For a delete that found nothing: returns when no node delivers from a generation that was purged just now.
+        """Waits, after a delete that found nothing, until no node delivers from a generation that was purged just now.
 
         node A                                     node B, which has not heard of the purge
         ──────                                     ────────────────────────────────────────
@@ -202,7 +206,7 @@ class RegistrySync:
         self._read_s.clear()
 
     def _list_expected(self, now_s: float) -> list[QueueName]:
-        """The queues whose announced change this node has not found yet."""
+        """Returns the queues whose announced change this node has not found yet."""
         keys = []
         for subject, until_s in list(self._expected.items()):
             account, name, uid, version = subject.split("/")
@@ -214,8 +218,8 @@ class RegistrySync:
         return keys
 
     def _may_be_outdated(self, known: Queue, version: int) -> bool:
-        """Two data centres that change a queue at the same time create the same version of it, and the store keeps the
-        later write."""
+        """Returns whether an announced version may differ from the known queue. Two data centres that change a queue at
+        the same time create the same version of it, and the store keeps the later write."""
         return known.version < version if self.cluster.homes is None else known.version <= version
 
     async def reload(self) -> None:
@@ -240,7 +244,8 @@ class RegistrySync:
             _log.error("queue_not_read", queue=key.name, reason=str(error))
 
     async def _refresh(self, key: QueueName, may_return: bool = False) -> Queue | None:
-        """`may_return`: also a queue that this node took for gone, which another data centre may have kept."""
+        """Reads a queue from the store into the registry, and returns it. With `may_return` it also accepts one that
+        this node took for gone, which another data centre may have kept."""
         before, began_s, discards = self.registry.get(key), self.clock.monotonic_s(), self.registry.discard_count
         found = await self.store.find(key)
         if may_return and found is not None:
@@ -266,8 +271,9 @@ class RegistrySync:
             self.waiters.wake_all(found.uid)
 
     async def _redelay(self, known: Queue, found: Queue) -> None:
-        """Messages that this node sent to a FIFO queue with the old delay would be overtaken by later ones. A data
-        centre that is not the queue's home sent none, and the home receives the same announcement."""
+        """Applies a FIFO queue's changed delay to its cached messages. Messages that this node sent to a FIFO queue
+        with the old delay would be overtaken by later ones. A data centre that is not the queue's home sent none, and
+        the home receives the same announcement."""
         if found.settings.is_fifo and found.settings.delay_ms != known.settings.delay_ms:
             for shard in map(shard_of, found.list_shards()):
                 if self.cluster.homes is None or self.cluster.homes.is_known_here(shard):
@@ -275,7 +281,8 @@ class RegistrySync:
                         await self.cache.redelay(shard, found.settings.delay_ms)
 
     async def forget(self, queue: Queue) -> bool:
-        """The queue is gone: ends its waiting receives and frees its memory. Returns as `drop_cached`."""
+        """Removes a deleted queue from this node: ends its waiting receives and frees its memory. Returns as
+        `drop_cached`."""
         self.registry.discard(queue)
         self.waiters.end_queue(queue.uid)
         self.on_queue_gone()
@@ -286,8 +293,9 @@ class RegistrySync:
         return is_dropped
 
     async def drop_cached(self, queue: Queue) -> bool:
-        """Frees the cache of a generation that no queue refers to any more. Never raises. False: it may still be there,
-        for nodes that have not received the announcement; or the one before it may, if that was purged just now."""
+        """Frees the cache of a generation that no queue refers to any more. Never raises. Returns False if it may still
+        be there, for nodes that have not received the announcement; or the one before it may, if that was purged just
+        now."""
         is_dropped = True
         for shard in queue.list_shards():
             try:
@@ -299,5 +307,5 @@ class RegistrySync:
 
 
 def build_announcement(queue: Queue, kind: str = CHANGED, version: int = _ANY_VERSION) -> Announcement:
-    """By default it has every node read the queue of that name again."""
+    """Builds the announcement of a queue's change. By default it has every node read the queue of that name again."""
     return Announcement(kind, f"{queue.account}/{queue.name}/{queue.uid}/{version}")

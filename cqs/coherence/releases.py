@@ -19,6 +19,8 @@ from cqs.store.interface import Store
 
 @dataclass(eq=False, kw_only=True)
 class Releases:
+    """Makes messages ready again that a receive has taken and does not deliver."""
+
     store: Store
     cache: QueueCache
     waiters: Waiters
@@ -46,7 +48,7 @@ class Releases:
             self.store.lease_soon(queue, [to_released_lease(one) for one in taken])
 
     async def give_back(self, queue: Queue, taken: Sequence[Received]) -> None:
-        """As `release`, in the cache alone."""
+        """Makes the messages ready again in the cache, and leaves their stored leases as they are."""
         with contextlib.suppress(CacheUnavailable):
             self.waiters.wake(
                 queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]), queue.shard

@@ -56,32 +56,35 @@ _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Se
 
 @dataclass(frozen=True, slots=True)
 class Sealing:
-    """It always decrypts. `is_on`: it encrypts, too."""
+    """Wraps stores and caches so that they hold messages encrypted. The wrappers always decrypt, and encrypt only if
+    `is_on`."""
 
     keys: KeyRing
     is_on: bool
 
     def wrap_store(self, store: Store, contract: type, everywhere: GlobalStore | None = None) -> Store:
-        """`everywhere` is needed if there are other data centres."""
+        """Returns the store with encryption around it. `everywhere` is needed if there are other data centres."""
         sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere, store.read)
         writes = ("append", "append_all", "move") if self.is_on else ()
         return _override(store, contract, sealed, ("read", "claim", "claim_all", *writes))
 
     def wrap_global_store(self, everywhere: GlobalStore, store: Store) -> GlobalStore:
-        """What does not decrypt is recorded in the damage of `store`."""
+        """Returns the store of all data centres, with its reads decrypted. What does not decrypt is recorded in the
+        damage of `store`."""
         sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere, everywhere.read)
         return _override(everywhere, GlobalStore, sealed, ("read",))
 
     def wrap_cache(self, cache: QueueCache) -> QueueCache:
-        """For one outside this process. Contents enter it only by `put`, and leave it only by `take`."""
+        """Returns the cache with encryption around it, for one outside this process. Contents enter it only by `put`,
+        and leave it only by `take`."""
         return _override(
             cache, QueueCache, _SealedCache(cache, self.keys), ("take", "put") if self.is_on else ("take",)
         )
 
 
 def build_message_check(master: Cipher, stored: Identities) -> Callable[[int, Message], bool]:
-    """A function of a storage id and a message in a copy of the store, which says whether that is sound. A message
-    whose data key the master key does not decrypt passes if that key is stored."""
+    """Returns a function of a storage id and a message in a copy of the store, which says whether that is sound. A
+    message whose data key the master key does not decrypt passes if that key is stored."""
     keys, key_ids = KeyRing(master=master), {key.key_id for key in stored.data_keys}
     keys.unwrap(stored)
 
@@ -109,12 +112,13 @@ def _seal(keys: KeyRing, storage_id: int, message: Message, head: bytes = b"") -
 
 
 def _is_sealed(message: Message) -> bool:
-    """A topic's copy can have any body, but always has an attribute with a name."""
+    """Returns whether the message is encrypted. A topic's copy can have any body, but always has an attribute with a
+    name."""
     return message.body == SEALED_BODY and [one.name for one in message.attributes] == [""]
 
 
 def _unseal(keys: KeyRing, storage_id: int, message: Message) -> Message:
-    """Raises as `KeyRing.decrypt`."""
+    """Decrypts a message. Raises as `KeyRing.decrypt`."""
     secret = _decode(keys.decrypt(message.attributes[0].value, b"%d %d" % (storage_id, message.address)))
     return replace(message, **msgspec.structs.asdict(secret))
 
@@ -162,8 +166,8 @@ class _SealedStore:
         return await self.store.claim_all([(queue, self._hide_digests(wanted)) for queue, wanted in parts], window_ms)
 
     def _hide_digests(self, wanted: Sequence[Wanted]) -> Sequence[Wanted]:
-        """An id that may be the digest of a body is replaced. That goes on while encryption is off, so that switching
-        it does not end the open windows."""
+        """Replaces each deduplication id that may be the digest of a body with a keyed digest. That goes on while
+        encryption is off, so that switching it does not end the open windows."""
         if self.keys.has_data_keys:
             wanted = [
                 replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
@@ -209,7 +213,8 @@ class _SealedCache:
         return await self.cache.put(shard, sealed, epoch, window)
 
     def _seal_small(self, shard: Shard, message: Message | None) -> Message | None:
-        """Contents that are left out are read from the store, so they are no reason to add a data key."""
+        """Encrypts a message for the cache, or returns None to leave its content out. Contents that are left out are
+        read from the store, so they are no reason to add a data key."""
         if message is None or message.weight >= CONTENT_BYTES_MAX or not self.keys.can_encrypt:
             return None
         return _seal(self.keys, shard.storage_id, message)
@@ -223,7 +228,8 @@ class _SealedCache:
         return taken
 
     def _unseal_or_drop(self, shard: Shard, received: Received, message: Message) -> Received:
-        """Contents that are dropped are read from the store, which decides what is wrong."""
+        """Decrypts a cached message, or drops its content if that fails. Contents that are dropped are read from the
+        store, which decides what is wrong."""
         with suppress(UnknownDataKey, DecryptionFailed):
             return replace(received, message=_unseal(self.keys, shard.storage_id, message))
         return replace(received, message=None)

@@ -43,7 +43,8 @@ REPLICATION_MS = 60_000
 
 @dataclass(eq=False, kw_only=True)
 class CrossDatacenter:
-    """Does nothing where the store has one data centre."""
+    """Follows the moves of homes, and gets messages that were sent elsewhere into their home's cache. Does nothing
+    where the store has one data centre."""
 
     clock: Clock
     cache: QueueCache
@@ -60,7 +61,7 @@ class CrossDatacenter:
         """Messages sent elsewhere that have not replicated here yet, and until when (ms) to wait for them."""
 
     async def step(self, announcements: Iterable[Announcement], began_ms: int) -> None:
-        """The work of one heartbeat, which began to read the announcements at `began_ms`. Idempotent. Raises
+        """Does the work of one heartbeat, which began to read the announcements at `began_ms`. Idempotent. Raises
         StoreUnavailable, OutcomeUnknown; unfinished work is done at the next heartbeat."""
         homes = self.cluster.homes
         if homes is None:
@@ -76,8 +77,9 @@ class CrossDatacenter:
                 report_failure(error, shard.storage_id)
 
     async def check_fifo_sender(self, queue: Queue) -> None:
-        """Only the home data centre decides a FIFO queue's order and duplicates. Raises ServiceUnavailable in any
-        other; if clients keep sending there, the home moves to it."""
+        """Checks that this data centre may accept sends to a FIFO queue. Only the home data centre decides a FIFO
+        queue's order and duplicates. Raises ServiceUnavailable in any other; if clients keep sending there, the home
+        moves to it."""
         homes = self.cluster.homes
         if homes is None or await homes.is_here(shard_of(queue)):
             return
@@ -100,7 +102,8 @@ class CrossDatacenter:
                     awaited.update(dict.fromkeys([int(word, 16) for word in words.split()], until_ms))
 
     async def _drop_lost(self, homes: Homes) -> None:
-        """A shard that can't be dropped now is dropped before this data centre becomes its home again."""
+        """Drops the shards whose home has moved away. A shard that can't be dropped now is dropped before this data
+        centre becomes its home again."""
         for shard in homes.pop_lost():
             with contextlib.suppress(CacheUnavailable):
                 await self.cache.drop(shard)

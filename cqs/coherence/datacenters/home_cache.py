@@ -45,7 +45,8 @@ from cqs.sharding.shard import Shard
 
 
 class HomeCache:
-    """A `QueueCache`. Raises CacheUnavailable if the home can't be read: nothing is known of the shard then."""
+    """Wraps a `QueueCache` so that it serves only the shards whose home is this data centre. Raises CacheUnavailable if
+    the home can't be read: nothing is known of the shard then."""
 
     def __init__(self, cache: QueueCache, homes: Homes) -> None:
         self._cache = cache
@@ -59,8 +60,8 @@ class HomeCache:
     async def begin_fill(
         self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
     ) -> int | None:
-        """Moves the home here if it may move, since this data centre has traffic. Also raises StoreUnavailable,
-        OutcomeUnknown."""
+        """Begins a fill, after moving the home here if it may move, since this data centre has traffic. Also raises
+        StoreUnavailable, OutcomeUnknown."""
         homes = self._homes
         if not await homes.is_here(shard) and await homes.may_take(shard):
             await self._cache.drop(shard)
@@ -152,7 +153,7 @@ class HomeCache:
         return await self._cache.counts(shard)
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        """As this data centre's cache has them; their homes are not checked."""
+        """Returns the shards as this data centre's cache has them; their homes are not checked."""
         return await self._cache.survey(shards)
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
@@ -196,8 +197,9 @@ class HomeCache:
             raise CacheUnavailable(f"It is not known which data centre serves this queue: {error}") from error
 
     async def _may_be_filled(self, shard: Shard) -> bool:
-        """Each node times a new home's grace from when it heard of the move, so a neighbour may serve a standard shard
-        already. It would never learn of a put or remove that this node skipped."""
+        """Returns whether a node of this data centre may have filled the shard. Each node times a new home's grace from
+        when it heard of the move, so a neighbour may serve a standard shard already. It would never learn of a put or
+        remove that this node skipped."""
         return await self._is_here(shard) or (not shard.is_fifo and self._homes.is_known_here(shard))
 
     async def _pass_on(self, shard: Shard) -> None:

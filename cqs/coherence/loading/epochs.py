@@ -43,7 +43,7 @@ _TRIES = 10
 
 
 class ObservedEpoch(msgspec.Struct, frozen=True, gc=False):
-    """An epoch, and when it was observed, by the monotonic clock."""
+    """Holds an epoch, and when it was observed, by the monotonic clock."""
 
     epoch: int
     at_s: float
@@ -51,7 +51,7 @@ class ObservedEpoch(msgspec.Struct, frozen=True, gc=False):
 
 @dataclass(eq=False, kw_only=True)
 class Epochs:
-    """The last epoch of each shard that this node has seen."""
+    """Remembers each shard's last epoch, and fences puts with it so that no deleted message returns after a refill."""
 
     clock: Clock
     cache: QueueCache
@@ -63,11 +63,12 @@ class Epochs:
         self._by_shard: dict[Shard, int] = {}
 
     def __contains__(self, shard: Shard) -> bool:
-        """Whether this node has seen the shard in its cache."""
+        """Returns whether this node has seen the shard in its cache."""
         return shard in self._by_shard
 
     def observe(self, shard: Shard) -> ObservedEpoch:
-        """Call this before reading or writing the store."""
+        """Returns the shard's last known epoch, for a later `put_fenced`. Call this before reading or writing the
+        store."""
         return ObservedEpoch(self._by_shard.get(shard, UNKNOWN), self.clock.monotonic_s())
 
     def record(self, shard: Shard, epoch: int) -> ObservedEpoch:
@@ -81,7 +82,7 @@ class Epochs:
         self._by_shard.pop(shard, None)
 
     def validate(self, observed: ObservedEpoch) -> int:
-        """The epoch, or UNKNOWN if it was observed too long ago: this process may have been suspended."""
+        """Returns the epoch, or UNKNOWN if it was observed too long ago: this process may have been suspended."""
         return observed.epoch if self.clock.monotonic_s() - observed.at_s < STALE_S else UNKNOWN
 
     async def put_fenced(

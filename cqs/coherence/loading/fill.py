@@ -63,7 +63,7 @@ _log = structlog.get_logger("cqs.fill")
 
 @dataclass(eq=False, kw_only=True)
 class Filler:
-    """Starts and runs fills."""
+    """Loads absent shards from the store into the cache: at their first use, at a start, and after a loss."""
 
     clock: Clock
     store: Store
@@ -122,8 +122,8 @@ class Filler:
             await self.clock.sleep(POLL_S)
 
     async def reload(self, queue: Queue) -> None:
-        """For a shard that lacks stored messages: a standalone node refills it, and in a cluster the sweep's next pass
-        looks at it. Raises as `fill`."""
+        """Brings back stored messages that a shard lacks: a standalone node refills it, and in a cluster the sweep's
+        next pass looks at it. Raises as `fill`."""
         await self.activity.mark(queue)
         if self.cluster.is_standalone:
             await self.idle.activate(queue)
@@ -131,7 +131,7 @@ class Filler:
             await self.fill(queue)
 
     async def fill_for_peek(self, queue: Queue) -> None:
-        """As `fill`, but it does not take a queue's home from a data centre with live nodes, whose senders and
+        """Fills the shard, unless that would take its home from a data centre with live nodes, whose senders and
         receivers would be refused for a while."""
         homes = self.cluster.homes
         if homes is not None and not homes.is_known_here(shard_of(queue)):
@@ -151,8 +151,8 @@ class Filler:
         return queue
 
     async def reconfigure_and_take(self, queue: Queue, request: TakeRequest) -> Taken:
-        """The cache's take, for a request that was found outdated; the shard counts as being filled if it is again.
-        Raises as `reconfigure`."""
+        """Updates the shard's pool settings, and repeats a take that found them outdated. If they still are, the shard
+        counts as being filled. Raises as `reconfigure`."""
         version = (await self.reconfigure(queue)).pool_version
         taken = await self.cache.take(shard_of(queue), msgspec.structs.replace(request, pool_version=version))
         return Taken(received=[], residency=Residency.INITIALIZING) if taken.is_outdated else taken
@@ -167,9 +167,9 @@ class Filler:
                     self.faults.note_cached(shard_of(shard))
 
     async def refill_all(self, *, is_waiting: bool = True, last_run_ms: int = 0) -> None:
-        """For the start of a standalone node: drops every shard, and fills those of queues that hold messages; the
-        others are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all
-        are filled in the background. `last_run_ms`: as in `ClockGuard`. Raises StoreUnavailable, OutcomeUnknown."""
+        """Drops every shard at the start of a standalone node, and fills those of queues that hold messages; the others
+        are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all are
+        filled in the background. `last_run_ms`: as in `ClockGuard`. Raises StoreUnavailable, OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
         found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
@@ -203,20 +203,20 @@ class Filler:
             _log.warning("cache_unreachable_at_start", reason=problem, served="from the store until it is reached")
 
     def is_lost(self, queue: Queue, residency: Residency) -> bool:
-        """Whether the cache should have the queue but has not, so that its counts mean nothing. Of several data
+        """Returns whether the cache should have the queue but has not, so that its counts mean nothing. Of several data
         centres, only the home should: a fill elsewhere would move the home."""
         return residency is Residency.ABSENT and self._is_at_home(queue) and queue in self.activity
 
     def is_idle(self, queue: Queue, residency: Residency) -> bool:
-        """Whether the shard is absent and not lost: the queue is taken for empty."""
+        """Returns whether the shard is absent and not lost: the queue is taken for empty."""
         return residency is Residency.ABSENT and self._is_at_home(queue) and queue not in self.activity
 
     def _is_at_home(self, queue: Queue) -> bool:
         return self.cluster.homes is None or self.cluster.homes.is_known_here(shard_of(queue))
 
     def has_room(self, queue: Queue) -> bool:
-        """Whether the queue may be filled to be counted. A cache server that is low on memory is reserved for queues in
-        use."""
+        """Returns whether the queue may be filled to be counted. A cache server that is low on memory is reserved for
+        queues in use."""
         return self.cluster.locate(shard_of(queue)) not in self.cluster.low_on_memory()
 
     def start_lost(self, lost: Sequence[Queue]) -> None:
@@ -243,8 +243,8 @@ class Filler:
                 report_failure(error, queue.name)
 
     async def _copy(self, load: Load) -> None:
-        """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an
-        earlier one is seen here."""
+        """Runs the load of a fill that has begun. The queue is read again while the shard is Initializing: a later
+        purge or deletion drops the shard, and an earlier one is seen here."""
         if not await self.registry_sync.is_current(load.queue):
             await self.cache.drop(shard_of(load.queue))
             return

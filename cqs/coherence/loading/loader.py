@@ -40,7 +40,8 @@ PASSED_MAX = 50_000
 
 @dataclass(kw_only=True)
 class Load:
-    """One load. `token` is the epoch of a fill, or a top-up's token. Without an `overflow`, all messages are loaded."""
+    """Holds the progress of one fill or top-up. `token` is the epoch of a fill, or a top-up's token. Without an
+    `overflow`, all messages are loaded."""
 
     queue: Queue
     token: int
@@ -61,6 +62,7 @@ class Load:
         self.notes = Notes() if self.overflow is None else self.overflow.notes
 
     def defer(self, entry: Entry) -> None:
+        """Leaves a message that can't be delivered yet to a later pass."""
         is_hidden = entry.state is not State.READY
         due_ms = entry.visible_ms if is_hidden else self.now_ms
         old = self.notes.deferred or Deferred(began_ms=self.now_ms, due_ms=due_ms)
@@ -77,7 +79,7 @@ class Load:
         self.passed += 1
 
     def build_rest(self, start: int) -> Overflow | None:
-        """What is left if the store has been read up to `start`."""
+        """Returns what is left if the store has been read up to `start`."""
         if self.overflow is not None and start < ids.END:
             return Overflow(start=start, count=self.overflow.count - self.expired, notes=self.notes)
         if (deferred := self.notes.deferred) is None:
@@ -88,7 +90,7 @@ class Load:
 
 @dataclass(eq=False, kw_only=True)
 class Loader:
-    """Runs loads."""
+    """Scans a shard in the store, and adds its messages to the cache for as long as the window has room."""
 
     store: Store
     cache: QueueCache
@@ -101,8 +103,8 @@ class Loader:
     faults: FaultRecorder
 
     async def run(self, load: Load) -> bool:
-        """Loads up to the last page. False: the load has lost its shard. Raises CacheUnavailable, StoreUnavailable,
-        OutcomeUnknown."""
+        """Loads up to the last page. Returns False if the load has lost its shard. Raises CacheUnavailable,
+        StoreUnavailable, OutcomeUnknown."""
         queue, shard = load.queue, shard_of(load.queue)
         load.now_ms = await self.expiry.read_earlier_clock_ms()
         batches, start = self._scan(load), ids.END
@@ -153,7 +155,7 @@ class Loader:
         return chosen, ()
 
     async def _add_to_tenant(self, load: Load, entry: Entry) -> int:
-        """How many ready messages the entry's tenant would have in the window with it."""
+        """Returns how many ready messages the entry's tenant would have in the window with it."""
         tenant, counts = tenant_of(entry.group), load.ready_by_tenant
         assert counts is not None
         if tenant not in counts:
@@ -163,7 +165,8 @@ class Loader:
         return counts[tenant]
 
     async def _scan(self, load: Load) -> AsyncIterator[Batch]:
-        """Leaves out FIFO messages in doubt that do not count as sent, and has expired ones deleted."""
+        """Yields the stored messages that the shard needs. Leaves out FIFO messages in doubt that do not count as sent,
+        and has expired ones deleted."""
         queue = load.queue
         oldest_ms = load.now_ms - queue.settings.retention_ms
         began_ms, is_lost = self.faults.clock.now_ms(), self.faults.has_seen(queue)
@@ -185,8 +188,9 @@ class Loader:
         yield Batch([], ids.END)
 
     async def _read_batch(self, load: Load, batches: AsyncIterator[Batch]) -> Batch | None:
-        """Renews the hold on the shard while a page is slow, such as one behind many tombstones. Otherwise this load
-        would lose the shard, and so would the next one. If it has, its token is cleared."""
+        """Returns the next batch, or None at the end. Renews the hold on the shard while a page is slow, such as one
+        behind many tombstones. Otherwise this load would lose the shard, and so would the next one. If it has, its
+        token is cleared."""
         reading = asyncio.ensure_future(_read_next(batches))
         try:
             while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:

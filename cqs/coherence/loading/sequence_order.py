@@ -21,7 +21,7 @@ WAITING_MAX = 20_000
 
 
 class Batch(NamedTuple):
-    """Messages, and the address at which a scan must begin to find all that follow them."""
+    """Holds messages, and the address at which a scan must begin to find all that follow them."""
 
     messages: list[Stored]
     next: int

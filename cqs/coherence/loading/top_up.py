@@ -50,7 +50,8 @@ _log = structlog.get_logger("cqs.fill")
 
 @dataclass(eq=False, kw_only=True)
 class TopUps:
-    """Unless stated otherwise, coroutines raise CacheUnavailable, StoreUnavailable, OutcomeUnknown."""
+    """Loads more of a deep shard into the cache as receives empty its window. Unless stated otherwise, coroutines raise
+    CacheUnavailable, StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     addresses: Addresses
@@ -72,8 +73,8 @@ class TopUps:
             self.background.start_in_turn(_name_task(queue), lambda: self.run(queue))
 
     async def wait(self, queue: Queue) -> bool:
-        """For a take that found nothing in a partial shard: whether more is on its way, and then after a short pause.
-        Never raises."""
+        """Starts a top-up and pauses briefly if more can be expected, after a take found nothing in a partial shard.
+        Returns whether it did. Never raises."""
         with suppress(CacheUnavailable):
             window = await self.windows.read(queue)
             if window is None or self._is_wanted(queue, window) or _has_deliverable(queue, window):
@@ -83,7 +84,7 @@ class TopUps:
         return False
 
     async def run(self, queue: Queue) -> None:
-        """Does what the shard needs now, unless another node is doing it."""
+        """Tops the shard up, drops it or has its overflow counted, as it needs, unless another node is doing that."""
         for _ in range(STEPS_MAX):
             window = await self.windows.read(queue)
             if window is None:
@@ -101,7 +102,8 @@ class TopUps:
             self.background.start_in_turn(f"count {queue.storage_id}", lambda: self.count(queue))
 
     def _explain_drop(self, window: Window) -> str:
-        """Requeued messages stay in the window, however many they become. A fill defers them."""
+        """Returns why the shard must be dropped and filled again, or "". Requeued messages stay in the window, however
+        many they become. A fill defers them."""
         if not self.windows.is_on:
             return "a node of an older version needs all of its messages"
         is_crowded = window.capacity == CAPACITY_MIN and window.cached.delayed > LOW_WATER
@@ -113,7 +115,7 @@ class TopUps:
         return window.overflow.start < ids.END or self._is_pass_due(queue, window)
 
     def _has_room(self, queue: Queue, window: Window) -> bool:
-        """Whether enough fits to be worth a scan."""
+        """Returns whether enough fits to be worth a scan."""
         room, size = self.windows.measure_room(queue, window, window.overflow.notes.has_groups)
         return room >= min(STEP, size / 2)
 
@@ -128,7 +130,8 @@ class TopUps:
         return due_ms <= min(self.clock.now_ms(), ids.ms_of(start))
 
     async def _top_up(self, queue: Queue, window: Window) -> bool:
-        """False: another top-up has the shard, or it is no longer partial."""
+        """Loads up to STEP more ready messages. Returns False if another top-up has the shard, or it is no longer
+        partial."""
         begun = await self.cache.begin_top_up(shard_of(queue))
         if begun is None:
             return False
@@ -186,7 +189,7 @@ def _is_counted(overflow: Overflow) -> bool:
 
 
 def _has_deliverable(queue: Queue, window: Window) -> bool:
-    """Whether a take would surely find a message now."""
+    """Returns whether a take would surely find a message now."""
     cached = window.cached
     return cached.ready > 0 and not cached.groups_in_flight and not is_blocked(queue, window)
 

@@ -23,7 +23,7 @@ one was seen: a repair may still have to put a FIFO message in front of that nod
 
 @dataclass(eq=False, kw_only=True)
 class Windows:
-    """The sizes of windows."""
+    """Decides how many of a shard's messages the cache may hold."""
 
     clock: Clock
     cache: QueueCache
@@ -38,7 +38,7 @@ class Windows:
         return not others or all([WINDOWS.name in node.features for node in others])
 
     def choose_size(self, queue: Queue, has_groups: bool) -> int:
-        """The window of a put; 0 = none."""
+        """Returns the window size to pass to a put, or 0 while windows can't be used."""
         if not (self.cluster.is_standalone or self.is_on):
             self._settled_s = self.clock.monotonic_s() + SETTLE_S
         if self._settled_s and self.clock.monotonic_s() < self._settled_s:
@@ -46,7 +46,7 @@ class Windows:
         return self._get_size(queue, has_groups)
 
     def measure_room(self, queue: Queue, window: Window, has_groups: bool) -> tuple[int, int]:
-        """How many more ready messages fit, and how many do in all."""
+        """Returns how many more ready messages fit, and how many do in all."""
         size, held = self._get_size(queue, has_groups), window.cached.ready
         limit = size + window.grouped
         if window.capacity is not None:
@@ -55,7 +55,7 @@ class Windows:
         return max(0, limit - held), size
 
     async def read(self, queue: Queue) -> Window | None:
-        """None = the shard is not partial. Raises CacheUnavailable."""
+        """Returns the shard's window, or None if the shard is not partial. Raises CacheUnavailable."""
         (summary,) = await self.cache.survey([shard_of(queue)])
         return None if summary is None else summary.window
 
@@ -64,5 +64,5 @@ class Windows:
 
 
 def is_blocked(queue: Queue, window: Window) -> bool:
-    """Whether all ready messages in a pool's window belong to tenants that are paused or at a limit."""
+    """Returns whether all ready messages in a pool's window belong to tenants that are paused or at a limit."""
     return queue.pool is not None and window.cached.ready > 0 and not window.cached.ready_tenants

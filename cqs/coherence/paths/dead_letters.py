@@ -26,7 +26,8 @@ from cqs.store.interface import Move, Store
 
 @dataclass(eq=False, kw_only=True)
 class DeadLetters:
-    """Methods hold a few bodies at a time, and raise as `Transfer.move`; a part may have moved then."""
+    """Moves messages to a dead-letter queue, with their ids and past receives. Methods hold a few bodies at a time, and
+    raise as `Transfer.move`; a part may have moved then."""
 
     clock: Clock
     addresses: Addresses
@@ -39,7 +40,8 @@ class DeadLetters:
     async def move(
         self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], failures: Mapping[int, Failure]
     ) -> None:
-        """Moves them in this order, each with the failure for its address, if any. Damaged ones stay."""
+        """Moves the `dead` messages to `target` in this order, each with the failure for its address, if any. Damaged
+        ones stay."""
         last = {one.address: one for one in dead}
         async with self.transfer.movers:
             async for messages in self.transfer.read_contents(queue, dead):
@@ -47,7 +49,7 @@ class DeadLetters:
                 await self.transfer.move(queue, target, moves)
 
     async def move_stored(self, queue: Queue, target: Queue, failures: Mapping[int, Failure]) -> None:
-        """As `move`, for the messages with these addresses, by their stored leases."""
+        """Moves the messages with these addresses, and takes their past receives from their stored leases."""
         dead = await self.entries.load(queue, list(failures))
         await self.move(queue, target, sorted(dead, key=lambda entry: entry.sequence), failures)
 

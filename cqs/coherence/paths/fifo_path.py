@@ -32,8 +32,8 @@ from cqs.store.scans import StoreScans
 
 @dataclass(eq=False, kw_only=True)
 class FifoPath:
-    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
-    known."""
+    """Deduplicates, numbers and stores the messages sent to FIFO queues. Unless stated otherwise, methods raise
+    StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
     clock: Clock
     store: Store
@@ -51,14 +51,15 @@ class FifoPath:
     def append(
         self, queue: Queue, messages: Sequence[Message], requests: Sequence[Wanted], window_ms: int
     ) -> Awaitable[list[Claim]]:
-        """`append_all` with one part."""
+        """Adds messages to one FIFO queue, and returns the claim of each; see `append_all`."""
         return self.append_all([(queue, messages, requests)], window_ms)
 
     async def append_all(
         self, parts: Sequence[tuple[Queue, Sequence[Message], Sequence[Wanted]]], window_ms: int
     ) -> list[Claim]:
-        """As `WritePath.append_all`, but claims each message's deduplication id, which also assigns its sequence
-        number, and adds those that are no duplicates. A message sent after this returns never overtakes them:
+        """Claims each message's deduplication id, which also assigns its sequence number, and adds those that are no
+        duplicates as `WritePath.append_all` does. Returns the claim of each. A message sent after this returns never
+        overtakes them:
 
             node A                                     store           node B
             ──────                                     ─────           ──────
@@ -116,17 +117,17 @@ class FifoPath:
             await self.marks.wait_until_visible(shard)
 
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
-        """Delays must end in the order of the messages, whichever node's clock is behind. A sequence number holds a
-        time that never goes back."""
+        """Moves the sent times of delayed messages up to the time in their last sequence number. Delays must end in the
+        order of the messages, whichever node's clock is behind. A sequence number holds a time that never goes back."""
         latest_ms = self.clock.now_ms() + (0 if self.cluster.is_standalone else SKEW_MS_MAX)
         claimed_ms = min(messages[-1].sequence >> SEQUENCE_MS_SHIFT, latest_ms)
         sent_ms = max(messages[-1].sent_ms, claimed_ms)
         return [msgspec.structs.replace(one, sent_ms=sent_ms, visible_ms=sent_ms + delay_ms) for one in messages]
 
     def _check_fifo_cache(self, queue: Queue) -> None:
-        """A message missing in the cache stops the whole FIFO queue. So sends are refused if the cache is full, or if
-        only this node can't reach it: the mark then ends within a few heartbeats, once another node has put what is
-        missing. If no node reaches the cache, none delivers anything."""
+        """Refuses a send that the cache would miss. A message missing in the cache stops the whole FIFO queue. So sends
+        are refused if the cache is full, or if only this node can't reach it: the mark then ends within a few
+        heartbeats, once another node has put what is missing. If no node reaches the cache, none delivers anything."""
         cluster, server = self.cluster, self.cluster.locate(shard_of(queue))
         if server in cluster.low_on_memory():
             raise ServiceUnavailable(

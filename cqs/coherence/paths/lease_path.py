@@ -42,7 +42,7 @@ _AT_ONCE = 100
 
 
 class QueuePurged(Exception):
-    """Another node purged the queue, so the call looked at an old generation. Repeat it on `queue`."""
+    """Raised when another node purged the queue, so the call looked at an old generation. Repeat it on `queue`."""
 
     def __init__(self, queue: Queue) -> None:
         super().__init__(queue.name)
@@ -51,8 +51,8 @@ class QueuePurged(Exception):
 
 @dataclass(eq=False, kw_only=True)
 class LeasePath:
-    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
-    known."""
+    """Checks leases before deletes, and changes the visibility timeouts of received messages. Unless stated otherwise,
+    methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
     clock: Clock
     store: Store
@@ -121,8 +121,8 @@ class LeasePath:
         self.deadlines.has_new_leases = True
 
     async def find_lease(self, queue: Queue, address: int) -> Ticket | None:
-        """The message's newest lease, by the cache or, where that does not know the message, by the store. None: it has
-        none, or is gone."""
+        """Returns the message's newest lease, by the cache or, where that does not know the message, by the store.
+        Returns None if it has none, or is gone."""
         (entry,) = await self.updates.look_up(queue, [address])
         found = entry or (await self.store.leases(queue, [address]))[0]
         return Ticket(address, found.receive_number) if found and found.receive_number else None

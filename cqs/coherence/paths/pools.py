@@ -49,7 +49,8 @@ _REQUEUE_UNCONFIRMED = "The requeue was stored, but the cache did not confirm it
 
 @dataclass(eq=False, kw_only=True)
 class Pools:
-    """Methods raise as those of `WritePath`, and ServiceUnavailable if they need a ready cache and there is none."""
+    """Carries out keyed sends, requeues and cancels on pools. Methods raise as those of `WritePath`, and
+    ServiceUnavailable if they need a ready cache and there is none."""
 
     clock: Clock
     store: Store
@@ -66,8 +67,8 @@ class Pools:
     async def append(
         self, queue: Queue, messages: Sequence[Message], successors: Collection[int] = ()
     ) -> list[Message | None]:
-        """Appends those whose key is free, or that have none. Returns for each the stored message that stands for it:
-        itself, the one that has its key, or None if that one's send is still under way. The messages whose
+        """Appends the messages whose key is free, or that have none. Returns for each the stored message that stands
+        for it: itself, the one that has its key, or None if that one's send is still under way. The messages whose
         addresses are `successors` take their key from one that has been received."""
         keyed = [one for one in messages if unpack_digest(one.sequence)]
         fresh = [one for one in messages if not unpack_digest(one.sequence)]
@@ -121,7 +122,7 @@ class Pools:
     async def _find_originals(
         self, queue: Queue, keyed: Sequence[Message], owners: Sequence[int]
     ) -> dict[int, Message]:
-        """The owner of each message's key, where it is stored, by the message's address."""
+        """Returns the owner of each message's key, where it is stored, by the message's address."""
         stored = {one.address: one for one, owner in zip(keyed, owners, strict=True) if owner == one.address}
         earlier = await self.store.read(queue, wanted) if (wanted := sorted(set(owners) - stored.keys())) else []
         if earlier:
@@ -132,7 +133,7 @@ class Pools:
     async def _find_following(
         self, queue: Queue, originals: dict[int, Message], successors: Collection[int]
     ) -> set[int]:
-        """The successors whose original may have been received: a job too many is better than one too few."""
+        """Returns the successors whose original may have been received: a job too many is better than one too few."""
         owners = {one: first.address for one, first in originals.items() if one in successors and first.address != one}
         if owners:
             with contextlib.suppress(CacheUnavailable):
@@ -141,7 +142,8 @@ class Pools:
         return set(owners)
 
     async def reserve_keys(self, queue: Queue, claims: Sequence[KeyClaim], *, is_acting: bool = True) -> list[int]:
-        """As the cache's, once that is ready. Unless `is_acting`, the queue's home stays where it is."""
+        """Reserves keys once the cache has the whole pool, and returns the address that owns each. Unless `is_acting`,
+        the queue's home stays where it is."""
         if shard_of(queue) not in self.idle.written:
             await self.idle.activate(queue)
         is_loading = self.filler.cluster.election is not None  # The whole pool fits, and is on its way.
@@ -170,7 +172,7 @@ class Pools:
             await self.clock.sleep(PAUSE_S)
 
     async def is_partial(self, queue: Queue) -> bool:
-        """Whether the pool serves with only some of its messages in the cache. Raises CacheUnavailable."""
+        """Returns whether the pool serves with only some of its messages in the cache. Raises CacheUnavailable."""
         (summary,) = await self.cache.survey([shard_of(queue)])
         return summary is not None and summary.state.residency is Residency.READY and summary.window is not None
 

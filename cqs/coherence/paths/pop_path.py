@@ -59,8 +59,9 @@ _log = structlog.get_logger("cqs.pop")
 
 @dataclass(eq=False, kw_only=True)
 class PopPath:
-    """The listener hears of a pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both.
-    What a pop releases lacks that mark. `began_s` is from before the take, by the monotonic clock."""
+    """Deletes messages before a receive returns them, so that each is delivered at most once. The listener hears of a
+    pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both. What a pop releases lacks
+    that mark. `began_s` is from before the take, by the monotonic clock."""
 
     clock: Clock
     store: Store
@@ -73,7 +74,8 @@ class PopPath:
     updates: CacheUpdates
 
     def check_possible(self) -> None:
-        """Raises UnsupportedOperation where a data centre may miss a delete."""
+        """Checks that this deployment can promise single delivery. Raises UnsupportedOperation where a data centre may
+        miss a delete."""
         if self.cluster.homes is not None and self.store.reads_confirm:
             raise UnsupportedOperation(
                 'With several data centres, single delivery needs cassandra_writes = "each": otherwise one of them may '
@@ -85,9 +87,10 @@ class PopPath:
         return nullcontext() if self.cluster.router is None else self.cluster.router.pin()
 
     async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
-        """As the read path's, but the store never serves. A node without its lease takes nothing: releasing the
-        messages would wake its waiting receives, which would take them again. Neither does a node that has just
-        failed to renew it: the lease may end during the delete, and the messages would be lost."""
+        """Hides the next messages for a pop, as `ReadPath.take` does, but never from the store. A node without its
+        lease takes nothing: releasing the messages would wake its waiting receives, which would take them again.
+        Neither does a node that has just failed to renew it: the lease may end during the delete, and the messages
+        would be lost."""
         router = self.cluster.router
         if router is not None and (router.is_store_failing or not router.is_leased):
             self.cluster.membership.check_serving()
@@ -137,7 +140,8 @@ class PopPath:
         return won
 
     async def _read_contents(self, queue: Queue, taken: Sequence[Received]) -> list[Received]:
-        """Those that the store lacks or can't read have no contents. It is read only if the cache lacks some."""
+        """Returns the messages with their contents, or without if the store lacks them or can't read them. Contents are
+        read only if the cache lacks some."""
         addresses = [one.address for one in taken]
         if all(one.message for one in taken):
             stored = await self.store.filter_stored(queue, addresses)
@@ -146,8 +150,8 @@ class PopPath:
         return [replace(one, message=read.get(one.address)) for one in taken]
 
     async def _register(self, queue: Queue, found: Sequence[Received]) -> bool:
-        """Makes the cache keep these messages if their shard is dropped to be refilled. False: it has been dropped
-        since the take, or did not confirm, so they must not be deleted.
+        """Makes the cache keep these messages if their shard is dropped to be refilled. Returns False if it has been
+        dropped since the take, or did not confirm, so they must not be deleted.
 
             this pop                     cache                          another node      without the registration
             ────────                     ─────                          ────────────      ────────────────────────
@@ -175,13 +179,14 @@ class PopPath:
         return [one for one, count in zip(deleted, known, strict=True) if count]
 
     async def _wait_for_lease(self) -> None:
-        """A slow store delays the heartbeat along with the delete. To wait for it is as safe as a slower delete."""
+        """Waits up to RENEWAL_S_MAX for this node's lease on the list of servers to be renewed. A slow store delays the
+        heartbeat along with the delete. To wait for it is as safe as a slower delete."""
         router, until_s = self.cluster.router, self.clock.monotonic_s() + RENEWAL_S_MAX
         while router and not (router.is_leased or router.is_store_failing) and self.clock.monotonic_s() < until_s:
             await self.clock.sleep(_POLL_S)
 
     async def _is_arbiter(self, queue: Queue) -> bool:
-        """Whether no other cache than the one that this node uses has begun to serve the shard."""
+        """Returns whether no other cache than the one that this node uses has begun to serve the shard."""
         homes = self.cluster.homes
         return (homes is None or await homes.is_here_for_all(shard_of(queue))) and self._is_leased()
 

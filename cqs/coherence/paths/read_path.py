@@ -48,7 +48,8 @@ DAMAGED_MS = 60_000
 
 @dataclass(eq=False, kw_only=True)
 class ReadPath:
-    """Methods that return messages raise StoreUnavailable, OutcomeUnknown."""
+    """Takes a shard's messages for a receive, adds their contents, and stores their leases. Methods that return
+    messages raise StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     store: Store
@@ -115,13 +116,14 @@ class ReadPath:
         )
 
     def check_serving(self) -> None:
-        """After a take. Raises ServiceUnavailable while a node with another cache serves, or may."""
+        """Checks after a take that this node may still deliver. Raises ServiceUnavailable while a node with another
+        cache serves, or may."""
         if refusal := self.cluster.membership.exclusion.refusal:
             raise ServiceUnavailable(refusal)
 
     async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:
-        """After an empty take: whether the window has only run dry, so that the take should be repeated now. A client
-        that receives until the first empty response then drains a deep queue."""
+        """Returns whether an empty take has only found the window dry, and should be repeated; it then waits briefly
+        for a top-up. A client that receives until the first empty response then drains a deep queue."""
         return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
     async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
@@ -164,8 +166,8 @@ class ReadPath:
         return [one for one in leased if one.message is not None]
 
     async def hold_damaged(self, queue: Queue, read: list[Received], attempt_id: str) -> list[Received]:
-        """On a FIFO queue, keeps in flight the damaged ones among the messages without contents, so that none of their
-        group overtakes them, and releases those behind them. Returns the others."""
+        """Keeps a FIFO queue's damaged messages in flight, so that none of their group overtakes them, and releases
+        those behind them. Only messages without contents count as damaged. Returns the others."""
         if not queue.settings.is_fifo:
             return read
         damaged = [one for one in read if one.message is None and (queue.storage_id, one.address) in self.store.damage]
@@ -175,7 +177,8 @@ class ReadPath:
         return await self.lost_leases.skip(queue, read, {one.address for one in damaged}, attempt_id)
 
     def _must_store_lease(self, pool: Pool) -> bool:
-        """The server that takes over counts the messages in flight by their leases."""
+        """Returns whether a receive from this pool waits until its leases are stored. The server that takes over counts
+        the messages in flight by their leases."""
         return pool.may_block and self.is_leases_on and self.cluster.election is not None
 
     async def _load_contents(self, queue: Queue, taken: list[Received]) -> list[Received]:
@@ -186,7 +189,7 @@ class ReadPath:
         return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
 
     def gets_wakeups(self, queue: Queue) -> bool:
-        """Whether this node is notified when the queue's messages become ready."""
+        """Returns whether this node is notified when the queue's messages become ready."""
         if queue.layout is None:
             return self.wakeups.is_subscribed(shard_of(queue))
         return all(self.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())

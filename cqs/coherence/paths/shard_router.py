@@ -37,7 +37,8 @@ R = TypeVar("R")
 
 @dataclass(eq=False, kw_only=True)
 class ShardRouter:
-    """Takes a queue, and returns it standing for one of its shards (`Queue.with_shard`)."""
+    """Chooses the shard of a queue for each send, receive and receipt handle. A shard is returned as its number, or as
+    the queue standing for it (`Queue.with_shard`)."""
 
     clock: Clock
     cache: QueueCache
@@ -49,22 +50,22 @@ class ShardRouter:
     _turn: int = 0
 
     def route(self, queue: Queue, producer: str, groups: Sequence[str | None]) -> list[int]:
-        """The number of the shard for each message of one call, given their groups."""
+        """Returns the number of the shard for each message of one call, given their groups."""
         self._turn += 1
         return [find_shard(queue, producer, group, self._turn) for group in groups]
 
     async def locate(self, queue: Queue, receipts: Sequence[Receipt | None]) -> list[int]:
-        """The number of the shard for each receipt of the queue; 0 for None. Reads the layout again if another node
-        has just added one of them, and then raises QueueDoesNotExist, StoreUnavailable."""
+        """Returns the number of the shard for each receipt of the queue; 0 for None. Reads the layout again if another
+        node has just added one of them, and then raises QueueDoesNotExist, StoreUnavailable."""
         numbers = [(one and find_number(queue.uid, one.queue_uid)) or 0 for one in receipts]
         if max(numbers, default=0) >= queue.shard_count:
             await self.registry_sync.reread(queue)
         return numbers
 
     def is_known_empty(self, queue: Queue) -> bool:
-        """Whether a long poll that registers now may sleep without asking each server. Another one sleeps here, so the
-        node is registered on all shards, and every ready message has woken somebody. That holds only where no message
-        can hold up others."""
+        """Returns whether a long poll that registers now may sleep without asking each server. Another one sleeps here,
+        so the node is registered on all shards, and every ready message has woken somebody. That holds only where no
+        message can hold up others."""
         return (
             queue.readable_count > 1
             and not is_routed_by_group(queue)
@@ -73,13 +74,13 @@ class ShardRouter:
         )
 
     def pick(self, queue: Queue, woken_for: int | None = None) -> Queue | None:
-        """The shard that a receive asks first, without a cache call. None: it must call `find_ready`."""
+        """Returns the shard that a receive asks first, without a cache call, or None if it must call `find_ready`."""
         number = self.waiters.ready_shards.pick(queue) if woken_for is None else woken_for
         return None if number is None else queue.with_shard(number)
 
     async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:
-        """The shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A waiting
-        request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
+        """Returns the shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A
+        waiting request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
         shards = [queue.with_shard(number) for number in self.waiters.ready_shards.list_in_turn(queue)]
         active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
         try:
@@ -93,11 +94,11 @@ class ShardRouter:
         return list(map(queue.with_shard, numbers))
 
     def record_drained(self, shard: Queue) -> None:
-        """A take found fewer messages than it wanted."""
+        """Records that a take found fewer messages than it wanted."""
         self.waiters.ready_shards.discard(shard)
 
     def record_empty(self, queue: Queue, is_sure: bool) -> None:
-        """A long poll has asked all shards in vain. `is_sure`: each will wake this node."""
+        """Records that a long poll has asked all shards in vain. `is_sure`: each will wake this node."""
         self.waiters.ready_shards.set_empty_s(queue, self.clock.monotonic_s() if is_sure else None)
 
     def _is_doubted(self, shard: Shard) -> bool:
@@ -105,7 +106,7 @@ class ShardRouter:
 
 
 def split_by_shard(queue: Queue, numbers: Sequence[int]) -> list[tuple[Queue, list[int]]]:
-    """Each shard that `numbers` names, with the indexes at which it does."""
+    """Returns each shard that `numbers` names, with the indexes at which it does."""
     indexes: dict[int, list[int]] = {}
     for index, number in enumerate(numbers):
         indexes.setdefault(number, []).append(index)

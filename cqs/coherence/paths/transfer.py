@@ -69,7 +69,8 @@ class _Moved(NamedTuple):
 
 @dataclass(eq=False, kw_only=True)
 class Transfer:
-    """Methods raise CacheUnavailable, StoreUnavailable."""
+    """Takes messages from one queue and moves them to another, in the store and then in the cache. Methods raise
+    CacheUnavailable, StoreUnavailable."""
 
     clock: Clock
     store: Store
@@ -114,8 +115,8 @@ class Transfer:
             self.waiters.wake(source.uid, count, source.shard)
 
     async def read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> AsyncIterator[list[Message]]:
-        """The messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no longer
-        in the store are removed from the cache, and so are damaged ones, unless they stop a FIFO group."""
+        """Yields the messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no
+        longer in the store are removed from the cache, and so are damaged ones, unless they stop a FIFO group."""
         part: list[Message] = []
         for start in range(0, len(received), READ_AT_ONCE):
             part += await self._read_contents(source, received[start : start + READ_AT_ONCE])
@@ -247,7 +248,7 @@ class Transfer:
         return _Moved(target, epoch, await self.store.move(source, target, moves))
 
     async def _move_again(self, source: Queue, target: Queue, moves: Sequence[Move]) -> _Moved | None:
-        """None: the target was deleted."""
+        """Repeats a move, to the target as it is now. Returns None if the target was deleted."""
         try:
             target = await self.registry_sync.reread(target)
         except QueueDoesNotExist:

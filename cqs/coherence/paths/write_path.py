@@ -47,8 +47,8 @@ STORED = (
 
 @dataclass(eq=False, kw_only=True)
 class WritePath:
-    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
-    known."""
+    """Writes sends and deletes to the store, and then to the cache. Unless stated otherwise, methods raise
+    StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
     clock: Clock
     store: Store
@@ -68,7 +68,7 @@ class WritePath:
         self._puts = Coalescer()
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
-        """Addresses for new messages: in the common row while the cache serves the queue (`cqs.ids`). Raises
+        """Returns addresses for new messages: in the common row while the cache serves the queue (`cqs.ids`). Raises
         ServiceUnavailable if this node may not accept messages."""
         self.cluster.membership.check()
         shard = shard_of(queue)
@@ -76,11 +76,11 @@ class WritePath:
         return self.addresses.take(count, self.store.rows, is_common=is_cached)
 
     def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:
-        """`append_all` with one part."""
+        """Adds messages to one standard queue; see `append_all`."""
         return self.append_all([(queue, messages)])
 
     def is_active(self, queue: Queue) -> bool:
-        """Whether an append that begins in this step needs no preparation."""
+        """Returns whether an append that begins in this step needs no preparation."""
         return shard_of(queue) in self.idle.written
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
@@ -99,11 +99,13 @@ class WritePath:
         await self.publish(parts, epochs)
 
     async def activate(self, queue: Queue) -> None:
-        """Before an append: each one on a node with peers, the first in a while on a standalone node."""
+        """Marks the queue as active, and gives it a shard if it is idle. A node with peers does so before each append,
+        and a standalone node before the first in a while."""
         await self.activity.mark(queue)
         await self.idle.activate(queue)
 
     def record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Records that an append's outcome is unknown, so that the cache is repaired from the store later."""
         self.idle.mark_written(shard_of(queue))
         self.dirty.add(shard_of(queue), addresses)
         self.listener.doubtful(queue, addresses)
@@ -121,8 +123,8 @@ class WritePath:
                     await self.registry_sync.check_not_purged(queue)
 
     async def _put_together(self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch) -> bool:
-        """As `CacheUpdates.put`. A cluster's FIFO sends claim their ids one by one, but those that the store confirms
-        together share a call to the cache."""
+        """Adds stored FIFO messages to the cache, as `CacheUpdates.put` does. A cluster's FIFO sends claim their ids
+        one by one, but those that the store confirms together share a call to the cache."""
 
         def put(joined: Sequence[tuple[Entry, ObservedEpoch]]) -> Awaitable[bool]:
             oldest = min((observed for _, observed in joined), key=attrgetter("at_s"))
@@ -133,7 +135,7 @@ class WritePath:
         return is_ready
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> Queue:
-        """`delete_all` with one part, whose error it raises."""
+        """Deletes messages of one shard as `delete_all` does. Returns the queue as it is now, or raises its error."""
         (current,) = await self.delete_all([(queue, addresses)])
         if isinstance(current, CqsError):
             raise current

@@ -30,19 +30,19 @@ FALL_MS = 50
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """The value that K reached through collisions, and when."""
+    """Holds the value that K reached through collisions, and when."""
 
     k: int = 1
     at_ms: int = 0
 
 
 def compute_k(spread: Spread, rivals: int, now_ms: int) -> int:
-    """K under `auto` for a take that begins now."""
+    """Returns K under `auto` for a take that begins now."""
     return _decay(spread, now_ms) if rivals else 1
 
 
 def widen(spread: Spread, rivals: int, now_ms: int) -> Spread:
-    """The new state after a take with this many rivals lost a message to another node."""
+    """Returns the new state after a take with this many rivals lost a message to another node."""
     return Spread(min(max(_decay(spread, now_ms), SPREAD * rivals), K_MAX), now_ms)
 
 
@@ -51,8 +51,8 @@ def _decay(spread: Spread, now_ms: int) -> int:
 
 
 def pick(k: int, present: int, count_max: int, rng: random.Random) -> list[int]:
-    """Which of `present` messages, oldest first, a take of up to `count_max` gets: each a random one of the K oldest of
-    those left. In order."""
+    """Returns which of `present` messages, oldest first, a take of up to `count_max` gets: each a random one of the K
+    oldest of those left. In order."""
     left = list(range(min(present, k + count_max - 1)))
     return sorted(left.pop(rng.randrange(min(k, len(left)))) for _ in range(min(count_max, present)))
 
@@ -67,8 +67,8 @@ class _Takes:
 
 
 class Hints:
-    """The takes from the store in progress, and the K that `auto` has reached, by shard. Beyond SHARDS_MAX it forgets
-    idle shards, oldest first."""
+    """Chooses K for each take from the store, by the shard's takes in progress and its recent collisions. Beyond
+    SHARDS_MAX it forgets idle shards, oldest first."""
 
     def __init__(self) -> None:
         self._takes: dict[Shard, _Takes] = {}
@@ -86,20 +86,20 @@ class Hints:
                 self._forget_idle()
 
     def count_wanted(self, shard: Shard) -> int:
-        """How many messages the takes in progress want together."""
+        """Returns how many messages the takes in progress want together."""
         takes = self._takes.get(shard)
         return 0 if takes is None else takes.wanted
 
     def choose_k(self, shard: Shard, hint: int, others: int, now_ms: int) -> int:
-        """K for a take that has just been registered. `hint` is the tag's value, `others` the number of other serving
-        nodes; each is assumed to be as busy as this one."""
+        """Returns K for a take that has just been registered. `hint` is the tag's value, `others` the number of other
+        serving nodes; each is assumed to be as busy as this one."""
         if hint != AUTO:
             return hint
         takes = self._takes.get(shard, _Takes())
         return compute_k(takes.spread, others * takes.wanted, now_ms)
 
     def record_collision(self, shard: Shard, others: int, now_ms: int) -> None:
-        """A take in progress lost a message to another node."""
+        """Records that a take in progress lost a message to another node."""
         takes = self._takes.get(shard)
         if takes is not None:
             takes.spread = widen(takes.spread, others * takes.wanted, now_ms)
@@ -112,6 +112,6 @@ class Hints:
 
 
 def parse_tags(tags: Mapping[str, str]) -> int | None:
-    """K, AUTO, or None if the queue has no hint or an invalid one (tagged in strict mode)."""
+    """Returns the queue's hint: K, AUTO, or None if it has none or an invalid one (tagged in strict mode)."""
     hint: int | None = HINT.find(tags)
     return hint

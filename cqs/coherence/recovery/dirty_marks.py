@@ -77,8 +77,8 @@ _log = structlog.get_logger("cqs.marks")
 
 @dataclass(eq=False, kw_only=True)
 class DirtyMarks:
-    """Writes, reads and removes marks. Times are of the monotonic clock. Unless stated otherwise, coroutines raise
-    StoreUnavailable, OutcomeUnknown."""
+    """Warns other nodes, through marks in the store, that a shard's cache may be wrong, and reads their warnings. Times
+    are of the monotonic clock. Unless stated otherwise, coroutines raise StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     cache: QueueCache
@@ -110,11 +110,12 @@ class DirtyMarks:
         self._reading = asyncio.Lock()
 
     def __contains__(self, shard: Shard) -> bool:
-        """Whether any node has marked the shard, as of the last read."""
+        """Returns whether any node has marked the shard, as of the last read."""
         return shard in self.own or (shard.storage_id, shard.number) in self.foreign
 
     def is_suspect(self, shard: Shard) -> bool:
-        """Whether messages taken from the shard's cache must be checked against the store: it is marked, or may be."""
+        """Returns whether messages taken from the shard's cache must be checked against the store: it is marked, or may
+        be."""
         if self.cluster.is_standalone:
             return False
         now_s = self._needed_s = self.clock.monotonic_s()
@@ -145,7 +146,7 @@ class DirtyMarks:
         return self._visible_s.get(shard, now_s) <= now_s
 
     async def publish(self, shard: Shard) -> None:
-        """Returns when every node checks this shard's cache against the store."""
+        """Marks the shard, and returns when every node checks its cache against the store."""
         if not await self.try_publish(shard):
             await self.wait_until_visible(shard)
 
@@ -197,7 +198,7 @@ class DirtyMarks:
                 self._wake_receives(storage_id)
 
     async def step(self) -> None:
-        """The work of one heartbeat: brings this node's marks up to date, and cleans up after dead nodes."""
+        """Brings this node's marks up to date, and cleans up after dead nodes. It runs once per heartbeat."""
         for shard in self.dirty.list_shards():
             if shard not in self.own and self.registry.of_storage(shard.storage_id) is not None:
                 await self._cover(shard, (0, 0))
@@ -218,7 +219,8 @@ class DirtyMarks:
                 await self.cluster.coordination.repaired(mark)
 
     async def _remove_strays(self) -> None:
-        """A stray mark would keep the shard suspect on all other nodes until this one stops."""
+        """Removes this node's stored marks that it no longer tracks. A stray mark would keep the shard suspect on all
+        other nodes until this one stops."""
         if self._strays:
             async with self._writing:
                 own_keys = set(map(_to_key, self.own.values()))
@@ -252,7 +254,8 @@ class DirtyMarks:
         return mark is not None and mark.low_address <= low and high <= mark.high_address
 
     async def _read_if_stale(self) -> None:
-        """A node that has not read the marks for a while may have been declared dead, and its marks removed."""
+        """Reads the marks if the last read is LEASE_S old. A node that has not read the marks for a while may have been
+        declared dead, and its marks removed."""
         if self.clock.monotonic_s() - self._read_s >= LEASE_S:
             async with self._reading:
                 if self.clock.monotonic_s() - self._read_s >= LEASE_S:
@@ -264,7 +267,8 @@ class DirtyMarks:
         self._wake_receives(shard.storage_id)
 
     def _wake_receives(self, storage_id: int) -> None:
-        """A FIFO queue delivers again when its last mark is gone, and no message need come to wake its receives."""
+        """Wakes the receives of a FIFO shard that has no mark left. A FIFO queue delivers again when its last mark is
+        gone, and no message need come to wake its receives."""
         queue = self.registry.of_storage(storage_id)
         if queue is not None and queue.settings.is_fifo and shard_of(queue) not in self:
             self.waiters.wake_all(queue.uid)
@@ -297,5 +301,5 @@ class DirtyMarks:
 
 
 def _to_key(mark: DirtyMark) -> tuple[int, int, int]:
-    """Unique within one incarnation of a node."""
+    """Returns a mark's key, which is unique within one incarnation of a node."""
     return mark.storage_id, mark.shard, mark.since_ms

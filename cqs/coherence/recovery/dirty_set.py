@@ -43,7 +43,8 @@ class _Dirty(NamedTuple):
 
 
 class DirtySet:
-    """Kept in memory only: a restarted node fills its shards from the store."""
+    """Remembers the addresses whose last change the cache did not confirm, until they are repaired. It is kept in
+    memory only: a restarted node fills its shards from the store."""
 
     def __init__(self) -> None:
         self._by_shard: dict[Shard, dict[int, _Dirty]] = {}
@@ -54,18 +55,18 @@ class DirtySet:
         """The number of the last addition. A repair reads this before it starts; later additions stay dirty."""
 
     def __len__(self) -> int:
-        """How many shards are dirty."""
+        """Returns how many shards are dirty."""
         return len(self._by_shard)
 
     def __contains__(self, shard: Shard) -> bool:
         return shard in self._by_shard
 
     def is_whole(self, shard: Shard) -> bool:
-        """Whether the shard has too many dirty addresses to be repaired one by one."""
+        """Returns whether the shard has too many dirty addresses to be repaired one by one."""
         return shard in self._whole
 
     def has_any(self, shard: Shard, addresses: Iterable[int]) -> bool:
-        """Whether the cache may be wrong about one of these addresses."""
+        """Returns whether the cache may be wrong about one of these addresses."""
         held = self._by_shard.get(shard, {})
         return shard in self._whole or any(address in held for address in addresses)
 
@@ -83,11 +84,11 @@ class DirtySet:
         return list(self._by_shard)
 
     def list_addresses(self, shard: Shard, limit: int) -> list[int]:
-        """Up to `limit` of the shard's dirty addresses."""
+        """Returns up to `limit` of the shard's dirty addresses."""
         return list(islice(self._by_shard.get(shard, ()), limit))
 
     def filter_deleted(self, shard: Shard, addresses: Iterable[int]) -> set[int]:
-        """Those whose removal the cache did not confirm."""
+        """Returns the addresses whose removal the cache did not confirm."""
         held = self._by_shard.get(shard, {})
         return {address for address in addresses if address in held and held[address].is_deleted}
 
@@ -100,7 +101,8 @@ class DirtySet:
         return self._handoffs, due
 
     def hand_off_whole(self, shard: Shard, now_s: float, repeat_s: float) -> int:
-        """Returns the `sequence` as of which the whole shard is now handed off; 0 = that was done within `repeat_s`."""
+        """Returns the `sequence` as of which the whole shard is now handed off, or 0 if that was done within
+        `repeat_s`."""
         whole = self._whole[shard]
         if not whole.is_due(now_s, repeat_s):
             return 0
@@ -108,13 +110,14 @@ class DirtySet:
         return self.sequence
 
     def confirm_handoff(self, shard: Shard, number: int) -> None:
-        """The addresses of this handoff are correct in the cache, except those that became dirty again since."""
+        """Records that the addresses of this handoff are correct in the cache, except those that became dirty again
+        since."""
         held = self._by_shard.get(shard, {})
         self.clean(shard, [address for address, dirty in held.items() if dirty.handoff == number], self.sequence)
 
     def clean(self, shard: Shard, addresses: Sequence[int], sequence: int) -> None:
-        """These addresses are correct in the cache as of `sequence`; later additions stay dirty. The shard is clean
-        when its last address is."""
+        """Records that these addresses are correct in the cache as of `sequence`; later additions stay dirty. The shard
+        is clean when its last address is."""
         held = self._by_shard.get(shard)
         if held is None:
             return
@@ -125,8 +128,8 @@ class DirtySet:
             del self._by_shard[shard]
 
     def clean_shard(self, shard: Shard, sequence: int) -> None:
-        """The shard was absent from the cache as of `sequence`, so its next fill reads the store. Later additions stay
-        dirty."""
+        """Records that the shard was absent from the cache as of `sequence`, so its next fill reads the store. Later
+        additions stay dirty."""
         if shard in self._whole and self._whole[shard].sequence <= sequence:
             del self._whole[shard]
         self.clean(shard, list(self._by_shard.get(shard, ())), sequence)

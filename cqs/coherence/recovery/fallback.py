@@ -86,7 +86,8 @@ Held = list[Received]
 
 @dataclass(eq=False, kw_only=True)
 class Fallback:
-    """The store's counterparts of the cache's take, hide and fence. They raise StoreUnavailable, OutcomeUnknown."""
+    """Takes messages, and checks and changes leases, directly in the store while the cache cannot. Methods raise
+    StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     rng: random.Random
@@ -106,14 +107,15 @@ class Fallback:
         self.hints = Hints()
 
     async def run(self) -> None:
-        """Forgets expired leases for ever."""
+        """Forgets expired leases every EXPIRY_S, for ever."""
         while True:
             await self.clock.sleep(EXPIRY_S)
             self.leases.expire(self.clock.now_ms())
 
     async def take(self, queue: Queue, count_max: int, visibility_ms: int, may_give_up: bool) -> Held | None:
-        """Up to `count_max` messages from the store, hidden from every node that reads leases there. After an error
-        none stays hidden. With `may_give_up`, returns None if the cache is ready before the messages are chosen."""
+        """Takes up to `count_max` messages from the store, hidden from every node that reads leases there. After an
+        error none stays hidden. With `may_give_up`, returns None if the cache is ready before the messages are
+        chosen."""
         if queue.settings.is_fifo:
             return []
         shard = shard_of(queue)
@@ -177,7 +179,7 @@ class Fallback:
         return Outcome.DONE
 
     async def check_leases(self, queue: Queue, tickets: Sequence[Ticket]) -> list[Outcome]:
-        """Which of these leases are valid according to the store, where FIFO receives always write theirs."""
+        """Returns which of these leases are valid according to the store, where FIFO receives always write theirs."""
         now_ms = self.clock.now_ms()
         leases = await self.store.leases(queue, [ticket.address for ticket in tickets])
         return [_check_lease(ticket, lease, now_ms) for ticket, lease in zip(tickets, leases, strict=True)]
@@ -217,8 +219,8 @@ class Fallback:
         return is_any_free
 
     def sort_own_rows_first(self, queue: Queue, rows: list[int]) -> list[int]:
-        """Nodes that serve from the store at the same time start with different rows, and meet only where theirs are
-        empty."""
+        """Puts the rows first that rendezvous hashing assigns to this node. Nodes that serve from the store at the same
+        time start with different rows, and meet only where theirs are empty."""
         nodes = [node.name for node in self.cluster.membership.nodes if node.is_open]
         if len(nodes) < 2:
             return rows
@@ -243,7 +245,7 @@ class Fallback:
         held[-len(new) :] = [replace(one, message=read[one.address]) for one in new if one.address in read]
 
     async def _filter_free(self, queue: Queue, held: Held) -> Held:
-        """The messages that no other node has leased since they were chosen."""
+        """Returns the messages that no other node has leased since they were chosen."""
         if not held or not self.cluster.membership.others:
             return held
         leases, now_ms = await self.store.leases(queue, [one.address for one in held]), self.clock.now_ms()
@@ -258,14 +260,15 @@ class Fallback:
             await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX))
 
     async def _filter_won(self, queue: Queue, held: Held) -> Held:
-        """The messages whose stored lease is ours. One without a lease was received by another node and deleted."""
+        """Returns the messages whose stored lease is ours. One without a lease was received by another node and
+        deleted."""
         if not held or not self.cluster.membership.others:
             return held
         leases = await self.store.leases(queue, [one.address for one in held])
         return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
 
     def _keep_ours(self, queue: Queue, held: Held, numbers: Sequence[int | None]) -> Held:
-        """The messages whose receive number is the one given for them; the others are released."""
+        """Returns the messages whose receive number is the one given for them; the others are released."""
         pairs = list(zip(held, numbers, strict=True))
         lost = [one.address for one, number in pairs if number != one.receive_number]
         self.leases.discard(shard_of(queue), lost)

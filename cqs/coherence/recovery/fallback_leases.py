@@ -15,7 +15,7 @@ _GAP_MAX = 1_024
 
 
 class FallbackLeases:
-    """Per shard: address → lease. Holds only messages that are currently hidden."""
+    """Remembers, by shard and address, the leases that this node gave from the store, until they end."""
 
     def __init__(self) -> None:
         self._by_shard: dict[Shard, dict[int, Lease]] = {}
@@ -24,16 +24,16 @@ class FallbackLeases:
         self._number = 0
 
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0) -> int:
-        """A receive number above those of earlier fills, and unlikely to equal another node's. It is above the
-        message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The
-        numbers have random gaps: a cache that learns one counts on from it, and would give the next to the same
-        message, whose two leases would then pass for one."""
+        """Returns a receive number above those of earlier fills, and unlikely to equal another node's. It is above the
+        message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The numbers have
+        random gaps: a cache that learns one counts on from it, and would give the next to the same message, whose two
+        leases would then pass for one."""
         chance = rng.getrandbits(_RANDOM_BITS)
         self._number = max(self._number + 1 + chance % _GAP_MAX, first_receive_number(now_ms) + chance)
         return self._number if self._number > last else last + 1 + rng.getrandbits(_RANDOM_BITS // 2)
 
     def get_active(self, shard: Shard, now_ms: int) -> dict[int, Lease]:
-        """The unexpired leases; expired ones are dropped."""
+        """Returns the unexpired leases; expired ones are dropped."""
         held = self._by_shard.get(shard)
         if held is None:
             return {}

@@ -49,7 +49,8 @@ _log = structlog.get_logger("cqs.handoff")
 
 @dataclass(eq=False, kw_only=True)
 class Handoff:
-    """Both sides of the handoff. Methods raise StoreUnavailable, OutcomeUnknown."""
+    """Asks other nodes to repair a cache that this one can't reach, and does such repairs for them. Methods raise
+    StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     cache: QueueCache
@@ -101,7 +102,8 @@ class Handoff:
                 confirm(shard, int(number))
 
     async def _carry_out(self, queue: Queue, kind: str, words: str) -> bool:
-        """False: it failed for this queue. Other announcements do not wait for it, since it is handed off again."""
+        """Drops or repairs a shard for another node. Returns False if it failed for this queue. Other announcements do
+        not wait for it, since it is handed off again."""
         if kind == DROP:
             return await self._drop(queue)
         return await self._reconcile(queue, words.split())

@@ -36,7 +36,8 @@ from cqs.store.interface import Lease, Store
 
 @dataclass(eq=False, kw_only=True)
 class LeaseCopies:
-    """The cache's copies of leases that were given from the store. Raises StoreUnavailable, OutcomeUnknown."""
+    """Copies leases that were given from the store into the cache, and withdraws those of undelivered messages. Methods
+    raise StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     store: Store

@@ -30,6 +30,8 @@ _DELIVER, _RELEASE = "deliver", "release"
 
 @dataclass(eq=False, kw_only=True)
 class LostLeases:
+    """Checks that a FIFO receive still holds its leases, and releases the messages that it must not deliver."""
+
     clock: Clock
     store: Store
     cache: QueueCache
@@ -41,7 +43,8 @@ class LostLeases:
     releases: Releases
 
     async def confirm_replay(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
-        """For the repeat of a receive. Raises ServiceUnavailable if its first try has released the messages."""
+        """Checks that the repeat of a receive may deliver the same messages. Raises ServiceUnavailable if its first try
+        has released the messages."""
         if not await self._decide(queue, taken, attempt_id, _DELIVER):
             await self._abandon(queue, taken, attempt_id)
 
@@ -75,7 +78,8 @@ class LostLeases:
         return await self.skip(queue, taken, lost, "")
 
     async def skip(self, queue: Queue, taken: list[Received], skipped: set[int], attempt_id: str) -> list[Received]:
-        """Returns the others. On a FIFO queue, those behind a skipped message of their group are released."""
+        """Returns the taken messages without the `skipped` ones. On a FIFO queue, those behind a skipped message of
+        their group are released."""
         stopped: set[str | None] = set()
         kept: list[Received] = []
         behind: list[Received] = []
@@ -101,8 +105,9 @@ class LostLeases:
         return []
 
     async def _decide(self, queue: Queue, taken: Sequence[Received], attempt_id: str, decision: str) -> bool:
-        """Whether this decision on the messages of an attempt is the one that counts. The cache, which knew of the
-        repeat, may be lost, so the first to ask the store wins. A receive that delivers at its first try never asks.
+        """Returns whether this decision on the messages of an attempt is the one that counts. The cache, which knew of
+        the repeat, may be lost, so the first to ask the store wins. A receive that delivers at its first try never
+        asks.
 
             receive, attempt x                  store                   the same, repeated after a timeout
             ──────────────────                  ─────                   ──────────────────────────────────
@@ -118,8 +123,9 @@ class LostLeases:
         return await self.cluster.coordination.lead(name, decision, 2 * window_ms)
 
     async def _release_after_fill(self, queue: Queue, taken: Sequence[Received]) -> None:
-        """As `Releases.release`, for a cache that is lost or does not respond. A fill that begins after the write
-        finds the messages released. One that began earlier may lock their group with a lease that nobody holds:
+        """Releases messages as `Releases.release` does, for a cache that is lost or does not respond. A fill that
+        begins after the write finds the messages released. One that began earlier may lock their group with a lease
+        that nobody holds:
 
             receive                         Redis                       fill
             ───────                         ─────                       ────

@@ -22,8 +22,8 @@ from cqs.store.scans import StoreScans
 
 @dataclass(eq=False, kw_only=True)
 class Originals:
-    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
-    known."""
+    """Makes sure that the original of a duplicate send can be received. Unless stated otherwise, methods raise
+    StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
     store: Store
     cache: QueueCache
@@ -37,10 +37,11 @@ class Originals:
     updates: CacheUpdates
 
     async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """A duplicate may be the retry of a send whose node died between append and put, so the original is put again.
-        Where sends must reach every data centre it is stored again too, or the other one could deliver later messages
-        without it. Idempotent; a concurrent delete wins. Raises as `WritePath.append` if the original is in a purged
-        generation, as is that of a send that was refused for this reason."""
+        """Puts the originals at these addresses into the cache again, since a duplicate may be the retry of a send
+        whose node died between append and put. Where sends must reach every data centre it is stored again too, or the
+        other one could deliver later messages without it. Idempotent; a concurrent delete wins. Raises as
+        `WritePath.append` if the original is in a purged generation, as is that of a send that was refused for this
+        reason."""
         if self.cluster.is_standalone:
             return
         await self.registry_sync.check_not_purged(queue)
@@ -59,7 +60,7 @@ class Originals:
             await self.marks.record_unconfirmed(shard_of(queue), uncached)
 
     async def _is_kept_out(self, queue: Queue, addresses: Sequence[int]) -> bool:
-        """Whether a tombstone may keep one of them out of a FIFO shard; see `Repair._put`."""
+        """Returns whether a tombstone may keep one of them out of a FIFO shard; see `Repair._put`."""
         if not (queue.settings.is_fifo and addresses):
             return False
         try:

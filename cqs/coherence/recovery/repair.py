@@ -49,7 +49,7 @@ _log = structlog.get_logger("cqs.repair")
 
 @dataclass(eq=False, kw_only=True)
 class Repair:
-    """Empties the dirty set."""
+    """Corrects the cache from the store for each dirty address, so that its shard can serve again."""
 
     clock: Clock
     cache: QueueCache
@@ -72,8 +72,8 @@ class Repair:
             wait_ms = min(2 * wait_ms, PAUSE_MS_MAX) if is_refused else PAUSE_MS
 
     async def step(self) -> bool:
-        """Repairs what can be repaired now. True: messages were read from the store but the cache refused them. Reading
-        them again at once would keep store and node busy for as long as the cache is full."""
+        """Repairs what can be repaired now. Returns True if messages were read from the store but the cache refused
+        them. Reading them again at once would keep store and node busy for as long as the cache is full."""
         is_refused = False
         for shard in self.dirty.list_shards():
             queue, sequence = self.registry.of_storage(shard.storage_id), self.dirty.sequence
@@ -97,8 +97,8 @@ class Repair:
         return is_refused
 
     async def _free_memory(self, queue: Queue, shard: Shard) -> None:
-        """A FIFO queue delivers nothing while its shard is incomplete, so it would never free memory in a full cache. A
-        refill brings no contents, and may fit."""
+        """Drops a FIFO shard that a full cache can't complete. A FIFO queue delivers nothing while its shard is
+        incomplete, so it would never free memory in a full cache. A refill brings no contents, and may fit."""
         sequence = self.dirty.sequence
         with contextlib.suppress(CqsError):
             await self.cache.drop(shard, keeps_pops=True)
@@ -107,7 +107,8 @@ class Repair:
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
 
     async def _repair(self, queue: Queue, shard: Shard, sequence: int, residency: Residency) -> None:
-        """`residency` was read after the dirty set's `sequence`."""
+        """Repairs one shard, or drops it if it is dirty as a whole. `residency` was read after the dirty set's
+        `sequence`."""
         if residency is Residency.ABSENT:
             if self.cluster.homes is not None:  # It also seems absent while its home is in doubt, and may serve again.
                 await self.cache.drop(shard, keeps_pops=True)
@@ -166,8 +167,8 @@ class Repair:
             await self.cache.remove(shard, due)
 
     async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
-        """Puts the messages with their stored leases, and extends those that were extended in the store. False: the
-        cache refused a lease, or a FIFO message is kept out by a tombstone. Only a refill corrects these.
+        """Puts the messages with their stored leases, and extends those that were extended in the store. Returns False
+        if the cache refused a lease, or a FIFO message is kept out by a tombstone. Only a refill corrects these.
 
             append m … no response      repair: the store has no m, so it is removed      a late replica has m after all
         """
@@ -184,7 +185,8 @@ class Repair:
         return not held or await self._copy_leases(queue, held)
 
     async def _copy_leases(self, queue: Queue, held: Sequence[Entry]) -> bool:
-        """Gives the cache the stored leases and extensions that it has missed. False: it can't take one of them."""
+        """Gives the cache the stored leases and extensions that it has missed. Returns False if it can't take one of
+        them."""
         shard, missed = shard_of(queue), []
         for entry, stored in zip(await self.cache.lookup(shard, [one.address for one in held]), held, strict=True):
             if entry is None or (entry.receive_number, entry.visible_ms) >= (stored.receive_number, stored.visible_ms):

@@ -55,8 +55,9 @@ class _Skipped:
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The beginning of a row. `end` = the address up to which everything is known; None = up to the row's end, or as
-    far as rows are read. `free` are the messages that nobody holds, with their last leases."""
+    """Holds what was read from the beginning of a row. `free` are the messages that nobody holds, with their last
+    leases. `end` is the address up to which everything is known, or None if that is the row's end or as far as rows are
+    read."""
 
     row: int
     limit: int
@@ -66,7 +67,8 @@ class Head:
 
 @dataclass(eq=False, kw_only=True)
 class RowHeads:
-    """Reads heads of rows. Methods raise StoreUnavailable."""
+    """Finds the oldest deliverable messages in a shard's rows, for receives from the store. Methods raise
+    StoreUnavailable."""
 
     clock: Clock
     store: Store
@@ -79,9 +81,9 @@ class RowHeads:
         self._listing: dict[int, asyncio.Future[list[int]]] = {}
 
     async def list_occupied(self, queue: Queue) -> list[int]:
-        """The rows that may hold messages. Looking at all rows is a receive's costliest read, and one for each receive
-        would keep a store busy that has only been slow. So concurrent callers share it, and may miss a row that has got
-        its first message since it began."""
+        """Returns the rows that may hold messages. Looking at all rows is a receive's costliest read, and one for each
+        receive would keep a store busy that has only been slow. So concurrent callers share it, and may miss a row that
+        has got its first message since it began."""
         while (listing := self._listing.get(queue.storage_id)) is not None:
             await asyncio.wait((listing,))
             if not listing.cancelled():
@@ -97,12 +99,12 @@ class RowHeads:
         return list(listing.result())
 
     def pass_over(self, addresses: Sequence[int]) -> None:
-        """These messages could not be read. They are deleted or damaged, and no longer count as free."""
+        """Records that these messages could not be read. They are deleted or damaged, and no longer count as free."""
         self._unreadable.update(dict.fromkeys(addresses))
 
     async def read(self, queue: Queue, row: int, limit: int) -> Head:
-        """The row's first `limit` messages that include a free one. This node's own leases are checked last, and may
-        have grown when the caller resumes after other awaits."""
+        """Returns the row's first `limit` messages that include a free one. This node's own leases are checked last,
+        and may have grown when the caller resumes after other awaits."""
         key, rows = (queue.storage_id, row), self.store.rows
         skipped = self._skipped.get(key) or _Skipped()
         if skipped.until_s is not None and skipped.until_s <= self.clock.monotonic_s():
@@ -139,8 +141,8 @@ class RowHeads:
         ]
 
     async def read_oldest(self, queue: Queue, rows: Sequence[int], wanted: int) -> list[Stored]:
-        """The `wanted` oldest free messages or a few more, oldest first; fewer if there are no more, or if they lie
-        behind HEAD_MAX others in their row."""
+        """Returns the `wanted` oldest free messages or a few more, oldest first; fewer if there are no more, or if they
+        lie behind HEAD_MAX others in their row."""
         if not rows:
             return []
         hidden = len(self.leases.get_active(shard_of(queue), self.clock.now_ms()))
@@ -155,14 +157,14 @@ class RowHeads:
 
 
 def merge_heads(heads: Sequence[Head]) -> list[Stored]:
-    """The messages that are certain to be the oldest, oldest first."""
+    """Returns the messages that are certain to be the oldest, oldest first."""
     ends = [head.end for head in heads if head.end is not None]
     free = sorted((one for head in heads for one in head.free), key=lambda one: one.address)
     return [one for one in free if one.address <= min(ends)] if ends else free
 
 
 def find_too_short(heads: Sequence[Head], wanted: int) -> list[Head]:
-    """Heads that must be read further to make the `wanted` oldest certain."""
+    """Returns the heads that must be read further to make the `wanted` oldest messages certain."""
     if len(merge_heads(heads)) >= wanted:
         return []
     addresses = sorted(message.address for head in heads for message in head.free)

@@ -24,7 +24,8 @@ from cqs.store.interface import Lease, Store, Stored
 
 @dataclass(eq=False, kw_only=True)
 class SuspectCache:
-    """Raises StoreUnavailable, OutcomeUnknown."""
+    """Filters out of a take the messages that the store shows as deleted, purged or leased to another receiver. Methods
+    raise StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
     store: Store
@@ -58,9 +59,9 @@ class SuspectCache:
             own = [leases[one.address] for one in taken if one.address in leases]
             gone, stored = await self._read_truth(queue, taken) if is_suspect or own else (set[int](), {})
             leases = self._forget_ended(queue, own, stored, now_ms) if own else leases
-            outrun = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
+            superseded = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
-            left = [one for one in taken if one.address not in gone and one.address not in outrun]
+            left = [one for one in taken if one.address not in gone and one.address not in superseded]
             foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
             await self._hide_foreign(queue, foreign, leases)
         except CqsError as error:
@@ -88,7 +89,7 @@ class SuspectCache:
         await self.copies.adopt(queue, adopted)
 
     async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
-        """The addresses that the store does not have, and the leases that it has."""
+        """Returns the addresses that the store does not have, and the leases that it has."""
         addresses = [one.address for one in taken]
         stored = await self.store.filter_stored(queue, addresses)
         leases = await self.store.leases(queue, addresses)
@@ -109,14 +110,15 @@ class SuspectCache:
         return self.fallback_leases.get_active(shard, now_ms)
 
     async def _renumber(self, queue: Queue, taken: Sequence[Received], stored: Mapping[int, Lease]) -> set[int]:
-        """The store keeps the lease with the highest number, so it would ignore one below that of a receive that the
-        cache has missed. Such messages are given back, and the next take numbers them higher. Returns them."""
+        """Gives back the messages whose stored lease has a higher number than this take's, and returns their addresses.
+        The store keeps the lease with the highest number, so it would ignore this one. The next take numbers them
+        higher."""
         known = [(one, stored[one.address]) for one in taken if one.address in stored]
-        outrun = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
-        if outrun:
-            await self.cache.put(shard_of(queue), [self._to_entry(queue, one, lease) for one, lease in outrun])
-            await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in outrun])
-        return {one.address for one, _ in outrun}
+        superseded = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
+        if superseded:
+            await self.cache.put(shard_of(queue), [self._to_entry(queue, one, lease) for one, lease in superseded])
+            await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in superseded])
+        return {one.address for one, _ in superseded}
 
     def _to_entry(self, queue: Queue, taken: Received, lease: Lease) -> Entry:
         stored = Stored(taken.address, taken.sent_ms, 0, taken.group, taken.sequence, lease)

@@ -86,7 +86,7 @@ class _Backlog:
     incarnations: set[str]
 
     def is_untouched(self, snapshot: ShardSummary, incarnations: set[str]) -> bool:
-        """Whether messages have at most been added since, as far as a snapshot can tell."""
+        """Returns whether messages have at most been added since, as far as a snapshot can tell."""
         old, new = self.snapshot.counts, snapshot.counts
         return (
             (self.snapshot.state, self.incarnations) == (snapshot.state, incarnations)
@@ -97,7 +97,8 @@ class _Backlog:
 
 @dataclass(eq=False, kw_only=True)
 class Sweep:
-    """Runs the passes, and counts what was put back. A queue whose cache or rows can't be read is skipped."""
+    """Scans the store for messages that the cache lacks, puts them back, and counts them. A queue whose cache or rows
+    can't be read is skipped."""
 
     clock: Clock
     rng: random.Random
@@ -126,7 +127,7 @@ class Sweep:
         self._backlogs: TTLCache[int, _Backlog] = TTLCache(BACKLOGS_MAX, BACKLOG_TRUSTED_S, self.clock.monotonic_s)
 
     async def run(self) -> None:
-        """Runs for ever; returns at once on a standalone node."""
+        """Runs all three kinds of passes for ever; returns at once on a standalone node."""
         self.metrics.watch(SWEEP_FOUND, lambda: self.found)
         if not self.cluster.is_standalone:
             async with asyncio.TaskGroup() as group:
@@ -135,8 +136,8 @@ class Sweep:
                 group.create_task(self.run_cold_pass())
 
     async def run_passes(self) -> None:
-        """Runs for ever. Incomplete passes are logged once, until a complete one. The first pass is urgent: a starting
-        node can't know which nodes died before."""
+        """Sweeps the marked queues every PASS_MS, and at once when a node has gone. Incomplete passes are logged once,
+        until a complete one. The first pass is urgent: a starting node can't know which nodes died before."""
         began_ms, self.is_urgent, is_logged = 0, True, False
         while True:
             self.check_members()
@@ -150,7 +151,8 @@ class Sweep:
             await self.clock.sleep(POLL_MS / 1_000)
 
     async def run_full_passes(self) -> None:
-        """Runs for ever. The order is random, so that frequent changes of the maintaining node starve no queue."""
+        """Sweeps all queues slowly, again and again. The order is random, so that frequent changes of the maintaining
+        node starve no queue."""
         while True:
             await self.clock.sleep(PASS_MS / 1_000)
             if self.cluster.maintenance.is_held:
@@ -159,7 +161,7 @@ class Sweep:
                 await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
     async def run_cold_pass(self) -> None:
-        """Returns when each unseen queue has been looked at."""
+        """Sweeps the queues that are unseen since a cold start, until none is left."""
         while self.unseen:
             self.unseen = await self._sweep(self.unseen, COLD_PAUSE_MS, lambda: True)
             await self.clock.sleep(MISSING_MS / 1_000)
@@ -172,7 +174,8 @@ class Sweep:
         self._incarnations = incarnations
 
     async def run_pass(self) -> None:
-        """One pass, while this node maintains the caches. One that is not urgent makes way for an urgent one."""
+        """Sweeps the marked queues once, while this node maintains the caches. A pass that is not urgent makes way for
+        an urgent one."""
         is_urgent, self.is_urgent, self.problem = self.is_urgent, False, ""
 
         def is_wanted() -> bool:
@@ -187,7 +190,7 @@ class Sweep:
         await self._sweep(queues, 0 if is_urgent else QUEUE_PAUSE_MS, is_wanted)
 
     async def _sweep(self, queues: Sequence[Queue], pause_ms: int, is_wanted: Callable[[], bool]) -> list[Queue]:
-        """Returns the queues that were skipped."""
+        """Sweeps these queues while `is_wanted`, and returns those that were skipped for an error."""
         skipped = []
         async with asyncio.TaskGroup() as rechecks:
             for listed in takewhile(lambda _: is_wanted(), queues):
@@ -303,5 +306,6 @@ class Sweep:
 
 
 def _find_end(snapshot: ShardSummary) -> int:
-    """The address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its window."""
+    """Returns the address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its
+    window."""
     return ids.END if snapshot.window is None else snapshot.window.overflow.lowest

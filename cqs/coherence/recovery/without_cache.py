@@ -28,7 +28,8 @@ FILL_WAIT_S = 2.0
 
 
 class FromStore(msgspec.Struct, frozen=True):
-    """The result of a take for which the cache could not be used. The messages are leased and have their contents."""
+    """Holds the result of a take for which the cache could not be used. The messages are leased and have their
+    contents."""
 
     received: list[Received]
 
@@ -38,7 +39,8 @@ Retake = Callable[..., Awaitable[Taken | FromStore]]
 
 @dataclass(eq=False, kw_only=True)
 class WithoutCache:
-    """Raises StoreUnavailable, OutcomeUnknown."""
+    """Decides whether a take that the cache could not serve goes to the store, waits for a fill, or gets nothing.
+    Methods raise StoreUnavailable, OutcomeUnknown."""
 
     cluster: Cluster
     registry_sync: RegistrySync
@@ -56,7 +58,8 @@ class WithoutCache:
         is_cache_only: bool,
         may_give_up: bool,
     ) -> Taken | FromStore:
-        """Continues a `ReadPath.take`, which `retake` repeats. `is_usable`: the shard is reachable and not dirty."""
+        """Takes messages from the store where that is safe. It continues a `ReadPath.take`, which `retake` repeats.
+        `is_usable`: the shard is reachable and not dirty."""
         shard = shard_of(queue)
         if self.cluster.election is not None and may_give_up and (is_cache_only or queue.pool or shard.is_fifo):
             await self.filler.fill_now(queue, FILL_WAIT_S)
@@ -74,9 +77,9 @@ class WithoutCache:
         return await retake(is_cache_only=True)  # The fill may have ended meanwhile.
 
     async def _take_from_store(self, queue: Queue, request: TakeRequest, may_give_up: bool) -> list[Received] | None:
-        """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach
-        the cache, or another data centre. A shard is also absent if another node has just purged or deleted the queue,
-        whose messages may remain in the store for some time."""
+        """Takes messages through the fallback. Returns nothing where others may deliver the same messages without
+        checking the store: nodes that still reach the cache, or another data centre. A shard is also absent if another
+        node has just purged or deleted the queue, whose messages may remain in the store for some time."""
         cluster, shard = self.cluster, shard_of(queue)
         if cluster.membership.is_partitioned_from(cluster.locate(shard)):
             return []
