@@ -18,7 +18,8 @@ _log = structlog.get_logger("cqs.announcements")
 
 
 class Announcements:
-    """One node's outbox and inbox. Belongs to one event loop."""
+    """Sends and receives one node's announcements, and keeps each until it has been stored or applied. Belongs to one
+    event loop."""
 
     def __init__(self, coordination: Coordination, *, is_standalone: bool = False) -> None:
         self._coordination = coordination
@@ -60,5 +61,5 @@ class Announcements:
         self.has_missed |= received is None
 
     def clear_inbox(self) -> None:
-        """Everything received has been applied."""
+        """Empties the inbox, once everything received has been applied."""
         self.inbox, self.has_missed = [], False

@@ -25,7 +25,8 @@ class _Observation:
 
 
 class ClockSkew:
-    """Times are milliseconds of this node's clock, stamps of the other node's."""
+    """Works out from heartbeats how far the other nodes' clocks are off, at least. Times are milliseconds of this
+    node's clock, and stamps of the other node's."""
 
     def __init__(self) -> None:
         self._last: dict[str, _Observation] = {}
@@ -43,7 +44,7 @@ class ClockSkew:
         self._read_ms = begin_ms
 
     def off_ms(self, name: str) -> int:
-        """The least that the node's clock differs from this one's, as proved by its last beat; > 0 = ahead, 0 =
+        """Returns the least that the node's clock differs from this one's, as proved by its last beat; > 0 = ahead, 0 =
         unknown."""
         known = self._last.get(name)
         return 0 if known is None else known.off_ms

@@ -30,7 +30,8 @@ _LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """Belongs to one event loop."""
+    """Bundles what a node needs to work with others: membership, leases, announcements and cache servers. Belongs to
+    one event loop."""
 
     clock: Clock
     coordination: Coordination
@@ -62,26 +63,26 @@ class Cluster:
         return self.homes.datacenter if self.homes is not None else ""
 
     def locate(self, shard: Shard) -> str:
-        """The name of the cache server that holds a shard; "" = this process."""
+        """Returns the name of the cache server that holds a shard; "" means this process."""
         return "" if self.router is None else self.router.locate(shard).name
 
     def low_on_memory(self) -> Sequence[str]:
-        """The cache servers that have little or no memory left."""
+        """Returns the cache servers that have little or no memory left."""
         return () if self.router is None else self.router.list_short()
 
     async def nodes(self) -> Sequence[Node]:
-        """The live nodes, with times and loads as of the last heartbeat or later. Raises StoreUnavailable."""
+        """Returns the live nodes, with times and loads as of the last heartbeat or later. Raises StoreUnavailable."""
         if self.membership.roster.is_recalled and not self.membership.store_problem:
             await self.membership.refresh()
         return self.membership.nodes
 
     async def read_remote_nodes(self) -> dict[str, Sequence[Node]]:
-        """The live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
+        """Returns the live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
         return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
 
     async def find_nodes_without(self, feature: Feature, *, may_recall: bool = False) -> list[str]:
-        """The names of the live nodes, in any data centre, whose version lacks it. `may_recall`: those of this data
-        centre may be as of the last heartbeat. Raises StoreUnavailable."""
+        """Returns the names of the live nodes, in any data centre, whose version lacks the feature. `may_recall`: those
+        of this data centre may be as of the last heartbeat. Raises StoreUnavailable."""
         if self.is_standalone:
             servers = self.election.servers if self.election is not None else ()
             return [server.name for server in servers if feature.name not in server.features]
@@ -96,7 +97,8 @@ class Cluster:
         feature.refuse(await self.find_nodes_without(feature))
 
     async def leave(self) -> None:
-        """This node stops: it gives up its leases and its membership. Raises StoreUnavailable, OutcomeUnknown."""
+        """Gives up the leases and the membership of this node, which is stopping. Raises StoreUnavailable,
+        OutcomeUnknown."""
         if not self.is_standalone:
             await self.leadership.resign()
             await self.maintenance.resign()
@@ -106,7 +108,7 @@ class Cluster:
 def build_standalone(
     clock: Clock | None = None, router: Router | None = None, election: Election | None = None
 ) -> Cluster:
-    """The cluster of a node that has no peers."""
+    """Builds the cluster of a node that has no peers."""
     clock = clock or SystemClock()
     coordination = MemoryCoordination(MemoryCluster(clock))
     me = Node(name="alone", started_ms=clock.now_ms(), beat_ms=clock.now_ms(), is_open=True)
@@ -136,8 +138,8 @@ def build_clustered(
     global_store: GlobalStore | None = None,
     router: Router | None = None,
 ) -> Cluster:
-    """The cluster of a node with peers. `nonce` distinguishes it from its earlier incarnations. `datacenter` is this
-    node's; "" = there is only one."""
+    """Builds the cluster of a node with peers. `nonce` distinguishes it from its earlier incarnations. `datacenter` is
+    this node's; "" = there is only one."""
     holder = f"{datacenter} {me.name} {nonce}".strip()
     leadership = Leadership(coordination, clock, _LEADER, holder)
     local = Leadership(coordination, clock, f"{_MAINTENANCE} {datacenter}", holder)

@@ -34,7 +34,7 @@ LEASE_EXPIRED = (
 
 
 class Exclusion:
-    """Whether this node may serve, as far as its rivals are concerned."""
+    """Keeps this node from serving while a node with another cache serves the same data, or may."""
 
     def __init__(self, clock: Clock, lease_s: float, is_private: bool) -> None:
         self._clock, self._lease_s, self.is_private = clock, lease_s, is_private
@@ -61,11 +61,11 @@ class Exclusion:
         return self.standby or self.fence() or (LEASE_EXPIRED if self.is_private and not self.is_leased else "")
 
     def renew(self, began_s: float, began_ms: int) -> None:
-        """A heartbeat that began then, by both clocks, has found no rival."""
+        """Renews the lease from the start of a heartbeat that found no rival, given by both clocks."""
         self._began = began_s, began_ms
 
     def find_rival(self, me: Node, nodes: Iterable[Node]) -> bool:
-        """Whether one of these is a rival that serves; this node then stands by, without a lease."""
+        """Returns whether one of these is a rival that serves; this node then stands by, without a lease."""
         others = (node for node in nodes if node.is_open and node.incarnation != me.incarnation)
         self.rival = next((node.name for node in others if _identify_cache(node) != me.private_cache), "")
         if self.rival:
@@ -78,6 +78,7 @@ class Exclusion:
 
 
 def _identify_cache(node: Node) -> str:
-    """As `Node.private_cache`. Older versions announce none: one that tells nothing of any Redis server has its own."""
+    """Returns the id of the node's private cache, or "" if it has a shared one. Older versions announce none: one that
+    tells nothing of any Redis server has its own."""
     has_redis = node.servers or node.configuration or node.run_ids or node.lost
     return node.private_cache or ("" if has_redis else node.incarnation)

@@ -37,17 +37,18 @@ _log = structlog.get_logger("cqs.servers")
 
 
 def filter_serving(nodes: Sequence[Node]) -> list[Node]:
-    """The nodes whose reports on the cache servers count: they serve, and use the list."""
+    """Returns the nodes whose reports on the cache servers count: they serve, and use the list."""
     return [node for node in nodes if node.is_open and node.servers]
 
 
 def find_unreaching(nodes: Sequence[Node], name: str) -> list[Node]:
-    """The nodes that do not reach this server, or have not tried yet."""
+    """Returns the nodes that do not reach this server, or have not tried yet."""
     return [node for node in nodes if name in node.lost or name not in node.run_ids]
 
 
 class Failover:
-    """Belongs to one event loop."""
+    """Takes a Redis server out of use when most nodes cannot reach it, and back in when it has recovered. Belongs to
+    one event loop."""
 
     def __init__(self, coordination: Coordination, clock: Clock, router: Router) -> None:
         self._coordination = coordination
@@ -55,7 +56,7 @@ class Failover:
         self._router = router
         self._down_s: dict[str, float] = {}
         """Since when most nodes have not reached each server, by the monotonic clock."""
-        self._well_s: dict[str, float] = {}
+        self._healthy_s: dict[str, float] = {}
         """Since when all have."""
         self._alone_s: dict[str, float] = {}
         """For how long each server that is down has been so while one that is in was not."""
@@ -63,7 +64,8 @@ class Failover:
         """The time of the last observation, if a server that is in was not down then."""
 
     async def step(self, me: Node, nodes: Sequence[Node]) -> None:
-        """Judges by one heartbeat's live nodes, in order of their names. Raises StoreUnavailable, OutcomeUnknown."""
+        """Takes servers out or in, by what one heartbeat's live nodes report. `nodes` are in order of their names.
+        Raises StoreUnavailable, OutcomeUnknown."""
         servers, serving = self._router.list, filter_serving(nodes)
         self._observe(servers, serving)
         is_mine = [node.name for node in serving[:1]] == [me.name] and not self._router.refusal
@@ -78,18 +80,18 @@ class Failover:
         now_s = self._clock.monotonic_s()
         counts = {name: len(find_unreaching(nodes, name)) for name in servers.listed}
         self._down_s = {name: self._down_s.get(name, now_s) for name, count in counts.items() if 2 * count > len(nodes)}
-        self._well_s = {name: self._well_s.get(name, now_s) for name, count in counts.items() if not count}
+        self._healthy_s = {name: self._healthy_s.get(name, now_s) for name, count in counts.items() if not count}
         is_any_up = any(name not in self._down_s for name in servers.select(ServerState.IN))
         passed_s = now_s - self._any_up_s if is_any_up and self._any_up_s is not None else 0.0
         self._alone_s = {name: self._alone_s[name] + passed_s if name in self._alone_s else 0 for name in self._down_s}
         self._any_up_s = now_s if is_any_up else None
 
     def _choose(self, servers: ServerList) -> list[ListedServer]:
-        """The servers whose state must change, as they will be."""
+        """Returns the servers whose state must change, as they will be."""
         now_s, now_ms = self._clock.monotonic_s(), self._clock.now_ms()
         inside, outside = servers.select(ServerState.IN).values(), servers.select(ServerState.OUT).values()
         failed = [server for server in inside if now_s - self._down_s.get(server.name, now_s) >= DOWN_S]
-        back = [server for server in outside if now_s - self._well_s.get(server.name, now_s) >= _quiet_s(server)]
+        back = [server for server in outside if now_s - self._healthy_s.get(server.name, now_s) >= _quiet_s(server)]
         if failed and all(server.name in self._down_s for server in inside):
             back = [server for server in outside if server.name not in self._down_s]
             if not back:

@@ -17,7 +17,7 @@ WAIT_S = 1.0
 
 
 class HomeStatus(NamedTuple):
-    """`here`: this node's data centre; `home` None = no data centre has served the queue yet."""
+    """Says which data centre serves a queue. `here` is this node's; `home` is None if none has served the queue yet."""
 
     here: str
     home: Home | None
@@ -29,9 +29,9 @@ class HomeStatus(NamedTuple):
 
 
 async def read_home_status(homes: Homes | None, queue: Queue) -> HomeStatus | None:
-    """From this node's knowledge if it is at most `homes.BELIEVED_MS` old, else from the store. None = the store has
-    one data centre, so there are no homes. Each shard has its own home; the one that was taken last is given, and one
-    elsewhere before any here. Raises StoreUnavailable, OutcomeUnknown."""
+    """Returns which data centre serves the queue, or None if the store has only one. It reads the store unless this
+    node's knowledge is at most `homes.BELIEVED_MS` old. Each shard has its own home; the one that was taken last is
+    given, and one elsewhere before any here. Raises StoreUnavailable, OutcomeUnknown."""
     if homes is None:
         return None
     found = await run_concurrently([partial(homes.read, shard_of(shard)) for shard in queue.list_readable()], READS)
@@ -52,7 +52,7 @@ async def read_homes(homes: Homes | None, queues: Sequence[Queue]) -> list[tuple
 
 
 async def served_elsewhere(homes: Homes | None, queues: Sequence[Queue]) -> list[Queue]:
-    """Those that another data centre is home to, as far as `read_homes` tells, so that what the caches here have of
-    them is out of date."""
+    """Returns the shards that another data centre is home to, as far as `read_homes` tells. What the caches here have
+    of them is out of date."""
     found = await read_homes(homes, queues)
     return [queue for queue, home in found if homes and home is not None and home.datacenter != homes.datacenter]

@@ -70,7 +70,7 @@ def _to_announcement(home: Home) -> Announcement:
 
 
 def _parse_home(subject: str, now_ms: int) -> Home:
-    """The home that an announcement names, taken now at the latest."""
+    """Returns the home that an announcement names, taken now at the latest."""
     uid, number, datacenter, epoch = subject.split("/")
     return Home(int(uid), int(number), datacenter, int(epoch), now_ms)
 
@@ -83,11 +83,11 @@ class _Announced:
         """The last epoch of each home, and when it was noted."""
 
     def add(self, home: Home, now_ms: int) -> None:
-        """This change was announced."""
+        """Records that this change was announced."""
         self._epochs[home.queue_uid, home.shard] = home.epoch, now_ms
 
     def has(self, home: Home) -> bool:
-        """Whether this change was announced within KEPT_MS, as far as this node knows."""
+        """Returns whether this change was announced within KEPT_MS, as far as this node knows."""
         return self._epochs.get((home.queue_uid, home.shard), (0, 0))[0] >= home.epoch
 
     def forget_old(self, now_ms: int) -> None:
@@ -97,7 +97,7 @@ class _Announced:
 
 @dataclass(slots=True)
 class KnownHome:
-    """`shard`: of the queue as it was last purged, as far as known."""
+    """Holds a shard's home as this node last read it. `shard` is of the queue's newest known generation."""
 
     shard: Shard
     home: Home | None
@@ -108,17 +108,18 @@ class KnownHome:
 
 
 def _to_key(shard: Shard) -> tuple[int, int]:
-    """The uid of the queue and the number of the shard: a queue keeps its home across purges."""
+    """Returns the uid of the queue and the number of the shard: a queue keeps its home across purges."""
     return shard.storage_id >> GENERATION_BITS, shard.number
 
 
 def _pick_newer(one: Shard, other: Shard) -> Shard:
-    """Of two shards of a queue, the one since its last purge."""
+    """Returns whichever of two shards of a queue is of the later generation."""
     return max(one, other, key=lambda shard: shard.storage_id)
 
 
 class Homes:
-    """Belongs to one event loop. Methods that read or write raise StoreUnavailable, OutcomeUnknown."""
+    """Tracks which data centre serves each shard, and moves a shard's home here when it may. Belongs to one event loop.
+    Methods that read or write raise StoreUnavailable, OutcomeUnknown."""
 
     def __init__(self, coordination: Coordination, clock: Clock, datacenter: str, node: str) -> None:
         self._coordination = coordination
@@ -147,7 +148,7 @@ class Homes:
         return len(self._known.keys() | {_to_key(shard) for shard in self._marks})
 
     async def read(self, shard: Shard) -> Home | None:
-        """The home as last read; reads it again if that is BELIEVED_MS ago."""
+        """Returns the home as last read; reads it again if that is BELIEVED_MS ago."""
         known = self._known.get(_to_key(shard))
         if known is None or self._clock.now_ms() - known.checked_ms >= BELIEVED_MS:
             known = await self._reread(shard)
@@ -156,20 +157,21 @@ class Homes:
         return known.home
 
     async def is_here(self, shard: Shard) -> bool:
-        """Whether this data centre serves the shard and the former home has stopped."""
+        """Returns whether this data centre serves the shard and the former home has stopped."""
         home = await self.read(shard)
         return (
             home is not None and home.datacenter == self.datacenter and not self._may_be_served_elsewhere(shard, home)
         )
 
     async def is_here_for_all(self, shard: Shard) -> bool:
-        """Whether no other data centre has taken the home, even one whose write has not been replicated yet."""
+        """Returns whether no other data centre has taken the home, even one whose write has not been replicated yet."""
         home = await self._coordination.home_everywhere(*_to_key(shard))
         self._learn(shard, home)
         return home is not None and home.datacenter == self.datacenter
 
     async def take(self, shard: Shard) -> bool:
-        """Makes this data centre the home, by a conditional write. False: another node changed the home first."""
+        """Makes this data centre the home, by a conditional write. Returns False if another node changed the home
+        first."""
         home = await self.read(shard)
         taken = await self._coordination.take_home(*_to_key(shard), home)
         if taken is None:
@@ -182,14 +184,14 @@ class Homes:
         return True
 
     async def may_take(self, shard: Shard) -> bool:
-        """Whether the shard has no home, or another data centre has had it for HOLD_MS."""
+        """Returns whether the shard has no home, or another data centre has had it for HOLD_MS."""
         home = await self.read(shard)
         if home is None:
             return True
         return home.datacenter != self.datacenter and self._clock.now_ms() - home.taken_ms >= HOLD_MS
 
     async def may_serve_from_store(self, shard: Shard) -> bool:
-        """Whether nobody delivers the shard's messages without checking the store."""
+        """Returns whether nobody delivers the shard's messages without checking the store."""
         home = await self.read(shard)
         if home is None:
             return True
@@ -210,7 +212,7 @@ class Homes:
             await self._mark(shard, home)
 
     async def _mark(self, shard: Shard, home: Home) -> bool:
-        """Whether the home's nodes know of it by now."""
+        """Marks the shard as dirty in its home. Returns whether the home's nodes know of that by now."""
         now_ms = self._clock.now_ms()
         mark, where = self._marks.get(shard, (None, ""))
         if mark is None or where != home.datacenter or now_ms >= ids.ms_of(mark.high_address):
@@ -240,14 +242,14 @@ class Homes:
         )
 
     def is_over(self, mark: DirtyMark) -> bool:
-        """Whether the other data centre is done with what it marked, so that the shard can be refilled. Always True for
-        this data centre's own marks."""
+        """Returns whether the other data centre is done with what it marked, so that the shard can be refilled. Always
+        True for this data centre's own marks."""
         return not mark.node.startswith(_REMOTE) or ids.ms_of(mark.high_address) <= self._clock.now_ms()
 
     async def check(self, synced_ms: int) -> None:
-        """Runs at each successful heartbeat, which began to read the announcements at `synced_ms`. Re-reads the homes
-        in use, those that failed before last, and forgets unused ones elsewhere; changes to homes here arrive as
-        announcements."""
+        """Re-reads the homes in use, those that failed before last, and forgets unused ones elsewhere; changes to homes
+        here arrive as announcements. It runs at each successful heartbeat, which began to read the announcements at
+        `synced_ms`."""
         now_ms = self._clock.now_ms()
         if synced_ms - self._synced_ms >= AWAY_MS:
             self._returns_ms = now_ms + RETURN_MS
@@ -269,12 +271,12 @@ class Homes:
         (await self._reread(known.shard)).is_used = False
 
     def forget(self, shard: Shard) -> None:
-        """The queue was deleted."""
+        """Forgets the home and the mark of a shard whose queue was deleted."""
         self._known.pop(_to_key(shard), None)
         self._marks.pop(shard, None)
 
     def apply_taken(self, subject: str) -> None:
-        """Another data centre took a home; an older value that replicates later does not undo it."""
+        """Records that another data centre took a home; an older value that replicates later does not undo it."""
         now_ms = self._clock.now_ms()
         taken = _parse_home(subject, now_ms)
         self._announced.add(taken, now_ms)
@@ -287,12 +289,12 @@ class Homes:
             known.checked_ms = now_ms - BELIEVED_MS
 
     def pop_lost(self) -> list[Shard]:
-        """Shards that moved away and have not come back. Each is returned once."""
+        """Returns the shards that moved away and have not come back. Each is returned once."""
         lost, self.lost = self.lost, []
         return [shard for shard in lost if not self.is_known_here(shard)]
 
     def get_known(self, shard: Shard) -> Home | None:
-        """The home as last read, however long ago."""
+        """Returns the home as last read, however long ago."""
         known = self._known.get(_to_key(shard))
         return None if known is None else known.home
 
@@ -319,7 +321,7 @@ class Homes:
         return known
 
     def _may_be_served_elsewhere(self, shard: Shard, home: Home) -> bool:
-        """Whether another data centre may serve the shard although this one is recorded as its home."""
+        """Returns whether another data centre may serve the shard although this one is recorded as its home."""
         now_ms = self._clock.now_ms()
         if home.epoch > 1 and now_ms - home.taken_ms < self._grace_ms(shard, home):
             return True

@@ -20,7 +20,8 @@ RENEW_S = 3.0
 
 
 class Leadership:
-    """One lease of this node. `holder` must be unique to this incarnation of it."""
+    """Competes for a named lease in the store, which only one node holds at a time. `holder` must be unique to this
+    incarnation of the node."""
 
     def __init__(self, coordination: Coordination, clock: Clock, name: str, holder: str) -> None:
         self._coordination = coordination
@@ -34,7 +35,7 @@ class Leadership:
         return self._until_s == float("inf") or self._clock.monotonic_s() < self._until_s
 
     def hold_forever(self) -> Leadership:
-        """For a node without peers: the lease never expires."""
+        """Takes the lease without an end, for a node without peers."""
         self._until_s = float("inf")
         return self
 

@@ -39,7 +39,8 @@ MISSED_MAX = 3
 
 
 class Membership:
-    """Belongs to one event loop. `router` is None if the cache is in this process, or the node is standalone."""
+    """Sends this node's heartbeats, and tracks which nodes are alive and whether this one may serve. Belongs to one
+    event loop. `router` is None if the cache is in this process, or the node is standalone."""
 
     def __init__(self, coordination: Coordination, clock: Clock, me: Node, router: Router | None = None) -> None:
         self._coordination = coordination
@@ -76,7 +77,7 @@ class Membership:
 
     @property
     def is_settled(self) -> bool:
-        """No change of the cache servers waits for the next heartbeats."""
+        """Whether no change of the cache servers waits for the next heartbeats."""
         return self._lists is None or self._lists.is_settled
 
     async def send_heartbeat(self) -> None:
@@ -123,12 +124,13 @@ class Membership:
 
     @property
     def _is_steady(self) -> bool:
-        """The others have seen this node without a break, and it waits for nothing that their heartbeats will tell."""
+        """Whether the others have seen this node without a break, and it waits for nothing that their heartbeats will
+        tell."""
         is_listed = self._router is None or self._router.list.revision == self.me.revision
         return self.exclusion.is_leased and not self._missed and is_listed and self.is_settled and not self._same_name
 
     def _give_way(self, found: Sequence[Node]) -> bool:
-        """Stands by if a rival serves, which it returns, or may have served."""
+        """Stands by if a rival serves or may have served. Returns whether one serves now."""
         exclusion = self.exclusion
         if exclusion.find_rival(self.me, found):
             self._set_nodes(found)
@@ -150,7 +152,8 @@ class Membership:
         self._set_nodes(await self.roster.read())
 
     def is_turn(self, period_s: float) -> bool:
-        """Whether this node does a duty that comes every `period_s`, and that the nodes of a large cluster share."""
+        """Returns whether this node does a duty that comes every `period_s`, and that the nodes of a large cluster
+        share."""
         return self.roster.is_turn(self.me.name, int(self._clock.now_ms() / 1_000 / period_s))
 
     def _set_nodes(self, found: Sequence[Node]) -> list[Node]:
@@ -159,7 +162,8 @@ class Membership:
         return nodes
 
     def _check_duplicate_names(self, found: Sequence[Node]) -> None:
-        """If the clock was set back, this node's earlier incarnation may look newer, but it sends no heartbeats."""
+        """Finds out whether another live node has this one's name. If the clock was set back, this node's earlier
+        incarnation may look newer, but it sends no heartbeats."""
         before, self._same_name = self._same_name, {one.incarnation: one.beat_ms for one in found}
         alive = [
             one
@@ -170,8 +174,8 @@ class Membership:
         self.has_newer_duplicate = any(one.started_ms > self.me.started_ms for one in alive)
 
     def _estimate_store_ms(self) -> int | None:
-        """The store's time, carried on by the monotonic clock, so a step of this node's own clock shows at once. None:
-        it must be read."""
+        """Returns the store's time, carried on by the monotonic clock, so a step of this node's own clock shows at
+        once. Returns None if it must be read."""
         if self._store_time is None or self._missed or self.ahead_ms:
             return None
         read_ms, read_s = self._store_time
@@ -190,7 +194,7 @@ class Membership:
         return store_ms
 
     def clock_problem(self) -> str:
-        """What is wrong with this node's clock, as a sentence; "" = nothing."""
+        """Returns what is wrong with this node's clock, as a sentence; "" means nothing."""
         if not self.ahead_ms:
             return ""
         side = "ahead of" if self.ahead_ms > 0 else "behind"
@@ -200,7 +204,7 @@ class Membership:
         )
 
     def name_problem(self) -> str:
-        """What is wrong with this node's name, as a sentence; "" = nothing."""
+        """Returns what is wrong with this node's name, as a sentence; "" means nothing."""
         if not self.has_newer_duplicate:
             return ""
         return (
@@ -208,15 +212,15 @@ class Membership:
         )
 
     def name_trouble(self) -> str:
-        """Like `name_problem`, on the newer of the two nodes, which keeps serving."""
+        """Describes a duplicate name like `name_problem`, but on the newer of the two nodes, which keeps serving."""
         if not self._alive or self.has_newer_duplicate:
             return ""
         return f"An older node is also named {self.me.name}, and accepts no messages. Give each its own node_name."
 
     def check(self) -> None:
-        """Raises ServiceUnavailable on a node with a wrong clock, whose messages would be out of order and expire too
-        early or too late, and on one with another's name, which the others take for dead; and as
-        `check_serving`."""
+        """Checks that this node may accept messages. Raises ServiceUnavailable on a node with a wrong clock, whose
+        messages would be out of order and expire too early or too late, and on one with another's name, which the
+        others take for dead; and as `check_serving`."""
         self.check_serving()
         if self.ahead_ms or self.has_newer_duplicate:
             raise ServiceUnavailable(self.clock_problem() or self.name_problem())
@@ -231,11 +235,11 @@ class Membership:
         self.me = msgspec.structs.replace(self.me, is_open=True)
 
     def drain(self, is_draining: bool) -> None:
-        """The others learn of it at the next heartbeat."""
+        """Announces from the next heartbeat on whether this node is drained."""
         self.me = msgspec.structs.replace(self.me, is_draining=is_draining)
 
     def report_load(self, load: Report) -> None:
-        """The others learn of it at the next heartbeat."""
+        """Announces this load from the next heartbeat on."""
         self.me = msgspec.structs.replace(self.me, load=load)
 
     async def leave(self) -> None:
@@ -246,16 +250,16 @@ class Membership:
         await self._coordination.beat(self.me, 1)
 
     def is_another_serving(self) -> bool:
-        """Whether another node serves, and so maintains what is in the caches."""
+        """Returns whether another node serves, and so maintains what is in the caches."""
         return any(node.is_open for node in self.others)
 
     def is_another_better_connected(self) -> bool:
-        """Whether another serving node reaches all cache servers that this one does, and more."""
+        """Returns whether another serving node reaches all cache servers that this one does, and more."""
         return any(node.is_open and set(node.lost) < set(self.me.lost) for node in self.others)
 
     def should_shed_clients(self) -> bool:
-        """Whether this node lacks a cache server that is in use, while at least half of the serving nodes reach them
-        all and are not drained. So the nodes that shed their clients are never the majority."""
+        """Returns whether this node lacks a cache server that is in use, while at least half of the serving nodes reach
+        them all and are not drained. So the nodes that shed their clients are never the majority."""
         if self._router is None or self.store_problem:
             return False
         used, serving = self._router.list.select(ServerState.IN), filter_serving(self.nodes)
@@ -264,19 +268,20 @@ class Membership:
         return self.me.name in lacking and 2 * len(able) >= len(serving)
 
     def is_dead(self, incarnation: str) -> bool:
-        """Whether this incarnation of a node is over."""
+        """Returns whether this incarnation of a node is over."""
         return all(node.incarnation != incarnation for node in self.nodes)
 
     def is_partitioned_from(self, server: str) -> bool:
-        """Whether this node can't reach the cache server while some other node can."""
+        """Returns whether this node can't reach the cache server while some other node can."""
         return self._router is not None and server in self._router.list_lost() and self.is_reached_by_others(server)
 
     def owns(self, server: str) -> bool:
-        """Whether this node maintains the cache server: it is the first serving node, by name, that can reach it."""
+        """Returns whether this node maintains the cache server: it is the first serving node, by name, that can reach
+        it."""
         mine = self.me.servers
         able = [node.name for node in self.nodes if node.is_open and node.servers == mine and server not in node.lost]
         return able[:1] == [self.me.name]
 
     def is_reached_by_others(self, server: str) -> bool:
-        """Whether some other node reaches this cache server."""
+        """Returns whether some other node reaches this cache server."""
         return any(node.is_open and server not in node.lost for node in self.others)

@@ -30,7 +30,8 @@ DIGEST_TTL_MS = 3_000
 
 
 class Roster:
-    """Belongs to one event loop. Coroutines raise StoreUnavailable, OutcomeUnknown."""
+    """Reads the heartbeats of all nodes, or in a large cluster only their digest while that is unchanged. Belongs to
+    one event loop. Coroutines raise StoreUnavailable, OutcomeUnknown."""
 
     def __init__(self, coordination: Coordination) -> None:
         self._coordination = coordination
@@ -43,22 +44,22 @@ class Roster:
 
     @property
     def stride(self) -> int:
-        """A node has one of so many turns; 1 in a small cluster."""
+        """The number of turns after which a node has its next one; 1 in a small cluster."""
         return max(1, len(self._found) // READERS)
 
     def is_turn(self, name: str, number: int) -> bool:
-        """Whether the turn with this number is the named node's."""
+        """Returns whether the turn with this number is the named node's."""
         return (number + sum(node.name < name for node in self._found)) % self.stride == 0
 
     async def read(self) -> Sequence[Node]:
-        """All heartbeats, from the store."""
+        """Returns all heartbeats, from the store."""
         found = self._found = await self._coordination.nodes()
         self._digest, self.is_recalled = _compute_digest(found) if self.stride > 1 else "", False
         return found
 
     async def follow(self, me: Node, store_ms: int, *, may_recall: bool) -> Sequence[Node]:
-        """All heartbeats, after this node has written `me`. `store_ms`: the store's time before that. `may_recall`:
-        they need not be read if the digest shows no change."""
+        """Returns all heartbeats, after this node has written `me`. `store_ms`: the store's time before that.
+        `may_recall`: they need not be read if the digest shows no change."""
         announced, self._announced = self._announced, None
         is_same = may_recall and announced == _strip(me)
         is_spared = is_same and not self.is_turn(me.name, store_ms // 1_000)

@@ -30,7 +30,8 @@ SERVERS_MAX = 256
 
 
 class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A server that is in or out. `since_ms`: of that state; 0 = as configured."""
+    """Describes a listed cache server for operators. `since_ms` is when its state began, or 0 if it is as
+    configured."""
 
     name: str
     url: str
@@ -41,8 +42,8 @@ class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def list_servers(cluster: Cluster) -> list[ServerStatus]:
-    """By name; empty if the cache is in this process. Never raises: unless the store answers within LIST_S, this is the
-    list of the last heartbeat."""
+    """Lists the cache servers by name; there are none if the cache is in this process. Never raises: unless the store
+    answers within LIST_S, this is the list of the last heartbeat."""
     router = cluster.router
     if router is None:
         return []
@@ -63,7 +64,7 @@ async def list_servers(cluster: Cluster) -> list[ServerStatus]:
 
 
 async def add_server(cluster: Cluster, address: str) -> None:
-    """Returns when the server is in."""
+    """Adds a cache server to the list, and returns once every node reaches it and it is in use."""
     router = await _check_changeable(cluster)
     server = router.connector.parse(address)
     if "+sentinel://" in server.url:
@@ -79,7 +80,8 @@ async def add_server(cluster: Cluster, address: str) -> None:
         return _with_state(cluster, server, ServerState.OUT)
 
     def take_in(servers: ServerList) -> ListedServer:
-        """A concurrent add may have taken the same server in under another name."""
+        """Returns the server as in use, unless it is a duplicate. A concurrent add may have taken the same server in
+        under another name."""
         inside = servers.select(ServerState.IN)
         _check_unique(server.name, run_id, {name: one for name, one in router.run_ids.items() if name in inside})
         return _with_state(cluster, _find(servers, server.name), ServerState.IN)
@@ -98,7 +100,8 @@ async def add_server(cluster: Cluster, address: str) -> None:
 
 
 async def remove_server(cluster: Cluster, address: str) -> None:
-    """`address`: a listed name, or an address that means one. Its queues move within a few heartbeats."""
+    """Removes a cache server from the list, given its name or an address of it. Its queues move within a few
+    heartbeats."""
     router = await _check_changeable(cluster)
     listed = (await _read(cluster)).listed
     name = next((one.name for one in listed.values() if one.url == address), address)
@@ -131,7 +134,7 @@ async def _check_changeable(cluster: Cluster) -> Router:
 
 
 async def _probe(router: Router, listed: ListedServer) -> str:
-    """Returns the server's run id."""
+    """Checks that this node can use the server, and returns its run id."""
     server = router.connector.connect(listed, lambda _: False)
     try:
         await server.start()
@@ -149,7 +152,8 @@ def _check_unique(name: str, run_id: str, run_ids: Mapping[str, str]) -> None:
 
 
 async def _wait_until_reached(cluster: Cluster, router: Router, name: str) -> None:
-    """Refuses if a node has not reached the server within REACH_S, or reaches another by its name."""
+    """Waits until all nodes reach the server. Refuses if a node has not reached the server within REACH_S, or reaches
+    another by its name."""
     clock, revision = cluster.clock, (await _read(cluster)).revision
     until_s = clock.monotonic_s() + REACH_S
     while True:

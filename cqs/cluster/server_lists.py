@@ -43,7 +43,8 @@ _log = structlog.get_logger("cqs.servers")
 
 
 class ServerLists:
-    """Belongs to one event loop. Coroutines raise StoreUnavailable, OutcomeUnknown."""
+    """Keeps the router on the stored list of cache servers, and tells it when all nodes use that list. Belongs to one
+    event loop. Coroutines raise StoreUnavailable, OutcomeUnknown."""
 
     def __init__(self, coordination: Coordination, router: Router) -> None:
         self._coordination = coordination
@@ -54,13 +55,13 @@ class ServerLists:
 
     @property
     def is_settled(self) -> bool:
-        """Nothing that the next heartbeats will end keeps this node from its servers."""
+        """Whether nothing that the next heartbeats will end keeps this node from its servers."""
         router = self.router
         is_usable = not router.refusal and router.is_settled and self._splits.is_settled
         return (self._is_giving_way or is_usable) and not self._is_replacing
 
     def describe(self, me: Node) -> Node:
-        """This node's next heartbeat."""
+        """Returns this node's next heartbeat, with the list that it uses and the servers that it reaches."""
         router = self.router
         return msgspec.structs.replace(
             me,
@@ -85,7 +86,8 @@ class ServerLists:
             )
 
     async def follow(self, me: Node, others: Sequence[Node], until_s: float) -> None:
-        """`others` were read after `read`; the heartbeat before that holds until `until_s`."""
+        """Updates the router from the other nodes' heartbeats, and stores a new list if the configuration calls for
+        one. `others` were read after `read`; the heartbeat before that holds until `until_s`."""
         router, users = self.router, [node for node in others if node.servers]
         rivals = [node for node in users if LIVE_SERVERS.name not in node.features and node.servers != router.list.text]
         winner = next((node for node in rivals if _has_precedence(node, me, router.list.text)), None)
@@ -108,8 +110,8 @@ class ServerLists:
 
 
 def _propose(router: Router, me: Node, others: Sequence[Node], *, has_rivals: bool) -> ServerList | None:
-    """The list that this node's configuration calls for; None = the stored one stands. Beside rivals the servers'
-    contents are those of another list, so all terms are new."""
+    """Returns the list that this node's configuration calls for, or None if the stored one stands. Beside rivals the
+    servers' contents are those of another list, so all terms are new."""
     stored, own = router.list, router.configured
     if not stored.revision:
         servers = tuple(msgspec.structs.replace(server, term=int(has_rivals)) for server in own.servers)

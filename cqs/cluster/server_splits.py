@@ -16,6 +16,8 @@ SPLIT_HEARTBEATS = 3
 
 
 class ServerSplits:
+    """Stops nodes from using different Redis processes under one server's name."""
+
     def __init__(self, router: Router) -> None:
         self._router = router
         self._splits: dict[tuple[str, str, str, str], int] = {}
@@ -23,11 +25,11 @@ class ServerSplits:
 
     @property
     def is_settled(self) -> bool:
-        """Every difference has been seen for SPLIT_HEARTBEATS, and so is dealt with."""
+        """Whether every difference has been seen for SPLIT_HEARTBEATS, and so is dealt with."""
         return all(count >= SPLIT_HEARTBEATS for count in self._splits.values())
 
     def check(self, me: Node, others: Sequence[Node]) -> None:
-        """`others`: from one read of the heartbeats."""
+        """Compares the processes that this node reaches with those of `others`, from one read of the heartbeats."""
         before, self._splits = self._splits, {}
         for name, server in self._router.servers.items():
             required = ""

@@ -14,7 +14,7 @@ from cqs.store.coordination import Node
 
 
 class Listed(NamedTuple):
-    """A node. Each of its workers is a member of the cluster, and has an id."""
+    """Describes a serving node to clients. Each of its workers is a member of the cluster, and has an id."""
 
     url: str
     ids: list[str]
@@ -22,12 +22,13 @@ class Listed(NamedTuple):
 
 
 def identify(node: Node) -> str:
-    """Differs between incarnations, and so between clusters that use the same names and addresses."""
+    """Returns a node's public id. It differs between incarnations, and so between clusters that use the same names and
+    addresses."""
     return _digest(node.incarnation)
 
 
 def list_nodes(membership: Membership) -> list[Listed]:
-    """By URL, as of the last heartbeat."""
+    """Lists the serving nodes by URL, as of the last heartbeat."""
     by_url: dict[str, list[Node]] = {}
     for member in (membership.me, *membership.others):
         if member.is_open and member.url:
@@ -39,12 +40,12 @@ def list_nodes(membership: Membership) -> list[Listed]:
 
 
 def compute_version(nodes: Sequence[Listed]) -> str:
-    """A digest, so nodes that see the same list agree on it. Versions have no order."""
+    """Returns a digest of the list, so nodes that see the same list agree on its version. Versions have no order."""
     return _digest(repr(nodes))
 
 
 class ViewVersion:
-    """The current version, computed at most twice a heartbeat."""
+    """Caches the version of the list of nodes, so that it is computed at most twice a heartbeat."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership

@@ -20,23 +20,24 @@ Handler = Callable[[str], Awaitable[bytes]]
 
 
 class WorkerRpc(Protocol):
-    """Belongs to one event loop."""
+    """Lets a worker process ask the other workers of its server, and answer them. Belongs to one event loop."""
 
     name: str
     """This worker's name; "" = it has no peers."""
 
     def count(self) -> int:
-        """How many workers the server has, with this one; also those that do not answer."""
+        """Returns how many workers the server has, with this one; also those that do not answer."""
 
     def answer(self, question: str, handler: Handler) -> None:
         """Registers this worker's handler for the question, which is one word."""
 
     async def ask(self, question: str, about: str = "") -> Mapping[str, bytes]:
-        """The answers by worker name. A worker that does not answer in time is left out; never raises."""
+        """Asks all other workers, and returns their answers by name. A worker that does not answer in time is left out;
+        never raises."""
 
 
 class SingleWorker:
-    """For a server with a single process."""
+    """Implements `WorkerRpc` for a server with a single process, which has nobody to ask."""
 
     name = ""
 
@@ -55,7 +56,7 @@ _SUFFIX = ".sock"
 
 
 class SocketRpc:
-    """Worker `number` and all others whose sockets are in `folder`: a worker's implementation of `WorkerRpc`."""
+    """Implements `WorkerRpc` for worker `number`, over the Unix sockets that all workers have in `folder`."""
 
     def __init__(self, folder: Path, number: int) -> None:
         self.name = str(number)
@@ -73,7 +74,7 @@ class SocketRpc:
         """Starts answering."""
         path = self._folder / f"{self.name}{_SUFFIX}"
         path.unlink(missing_ok=True)
-        self._server = await asyncio.start_unix_server(self._hear, path)
+        self._server = await asyncio.start_unix_server(self._handle_request, path)
 
     async def ask(self, question: str, about: str = "") -> Mapping[str, bytes]:
         paths = [path for path in self._paths() if path.stem != self.name]
@@ -81,7 +82,7 @@ class SocketRpc:
         return {path.stem: answer for path, answer in zip(paths, answers, strict=True) if answer}
 
     def close(self) -> None:
-        """Idempotent."""
+        """Stops answering. Idempotent."""
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -89,7 +90,7 @@ class SocketRpc:
     def _paths(self) -> list[Path]:
         return sorted(self._folder.glob(f"*{_SUFFIX}"))
 
-    async def _hear(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle_request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, TimeoutError):
             async with asyncio.timeout(ANSWER_S_MAX):
                 line = (await reader.readline()).decode(errors="replace").strip()
@@ -102,7 +103,7 @@ class SocketRpc:
 
 
 async def _ask(path: Path, line: str) -> bytes:
-    """b"" if there is no answer, or only part of one because the worker died in the meantime."""
+    """Asks one worker. Returns b"" if there is no answer, or only part of one because the worker died meanwhile."""
     with suppress(OSError, TimeoutError):
         async with asyncio.timeout(ANSWER_S_MAX):
             reader, writer = await asyncio.open_unix_connection(path)
