@@ -16,7 +16,8 @@ K = TypeVar("K")
 
 
 class Traffic(msgspec.Struct, array_like=True, gc=False):
-    """Each is a second's worth: messages and bytes sent; deliveries that were timed, and the sum of their times."""
+    """Measures a shard's or a producer's traffic per second: messages and bytes sent, deliveries that were timed, and
+    the sum of their times."""
 
     rate: float = 0
     bandwidth: float = 0
@@ -35,7 +36,7 @@ class Traffic(msgspec.Struct, array_like=True, gc=False):
 
 
 class Load(msgspec.Struct, frozen=True, array_like=True):
-    """Of one queue. Never change its parts."""
+    """Describes one queue's traffic by shard and by producer, and its number of clients. Never change its parts."""
 
     shards: dict[int, Traffic] = {}
     producers: dict[str, Traffic] = {}
@@ -54,7 +55,7 @@ class Load(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Report(msgspec.Struct, frozen=True, array_like=True):
-    """One node's last period."""
+    """Holds the loads that one node measured in its last period."""
 
     loads: dict[int, tuple[int, Load]] = {}
     """By queue uid, with the `changed_ms` of the layout under which the period began. Idle queues are left out."""
@@ -63,7 +64,7 @@ class Report(msgspec.Struct, frozen=True, array_like=True):
 
 
 def add_loads(loads: Sequence[Load], share: float = 1) -> Load:
-    """Their sum, times `share`."""
+    """Returns the sum of the loads, times `share`."""
     return Load(
         _add_by_key((load.shards for load in loads), share),
         keep_top(_add_by_key((load.producers for load in loads), share), PRODUCERS_MAX),
@@ -73,7 +74,7 @@ def add_loads(loads: Sequence[Load], share: float = 1) -> Load:
 
 
 def keep_top(producers: Mapping[str, Traffic], count: int) -> dict[str, Traffic]:
-    """Those with the greatest share of the messages or of the bytes, in that order."""
+    """Returns the `count` producers with the greatest share of the messages or of the bytes, the greatest first."""
     rate = sum(one.rate for one in producers.values()) or 1
     bandwidth = sum(one.bandwidth for one in producers.values()) or 1
     ranked = sorted(producers.items(), key=lambda item: -max(item[1].rate / rate, item[1].bandwidth / bandwidth))

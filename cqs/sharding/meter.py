@@ -23,7 +23,7 @@ ROWS_MAX = 512
 
 @dataclass(slots=True)
 class _Tally:
-    """Its traffic is that of the whole period."""
+    """Holds one queue's counts. Its traffic is that of the whole period, not of a second."""
 
     changed_ms: int
     shards: dict[int, Traffic] = field(default_factory=lambda: defaultdict(Traffic))
@@ -33,7 +33,8 @@ class _Tally:
 
 
 class LoadMeter:
-    """Belongs to one event loop. Ignores queues without a layout."""
+    """Measures this node's load on each queue for the autoscaler. Belongs to one event loop. Ignores queues without a
+    layout."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -41,7 +42,7 @@ class LoadMeter:
         self._tallies: dict[int, _Tally] = {}
 
     def count_sends(self, queue: Queue, producer: str, shards: Iterable[int], sizes: Iterable[int]) -> None:
-        """The messages of one call, whether or not they get stored."""
+        """Counts the messages of one call, whether or not they get stored."""
         if queue.layout is None:
             return
         tally = self._open(queue.uid, queue.layout)
@@ -56,9 +57,9 @@ class LoadMeter:
                 traffic.bandwidth += size
 
     def time_deliveries(self, queue: Queue, shard: int, messages: Iterable[Message], asked_ms: int) -> None:
-        """First deliveries to a receive that began at `asked_ms`. Only the time in which both the message and the
-        receive waited counts, so a backlog adds none. Messages that wait for a delay, a move or their group are left
-        out."""
+        """Records the latency of first deliveries to a receive that began at `asked_ms`. Only the time in which both
+        the message and the receive waited counts, so a backlog adds none. Messages that wait for a delay, a move or
+        their group are left out."""
         if queue.layout is None or is_routed_by_group(queue):
             return
         traffic, now_ms = self._open(queue.uid, queue.layout).shards[shard], self._clock.now_ms()

@@ -32,14 +32,15 @@ MEMORY_MS = 86_400_000
 
 
 class Periods(NamedTuple):
-    """How long the load is watched before a scale-out, and before a scale-in."""
+    """Says how long the load is watched before a scale-out, and before a scale-in."""
 
     out_ms: int = 60_000
     in_ms: int = 300_000
 
 
 class Sample(NamedTuple):
-    """The load since the sample before. `at_ms` is monotonic; `is_complete`: every node has reported."""
+    """Holds a queue's load since the sample before. `at_ms` is monotonic, and `is_complete` says that every node has
+    reported."""
 
     at_ms: int
     load: Load
@@ -55,7 +56,7 @@ class _Plan(NamedTuple):
 
 
 def decide(layout: Layout, history: Sequence[Sample], sla: Sla, periods: Periods, now_ms: int) -> Layout | None:
-    """The layout with the next decision recorded and, unless it is a dry run, applied; None if there is none.
+    """Returns the layout with the next decision recorded and, unless it is a dry run, applied; None if there is none.
     `history`: at least one sample, oldest first, all taken under this layout."""
     for plan in _list_plans(layout, history, sla, periods, now_ms):
         decision = Decision(
@@ -86,7 +87,7 @@ def _list_plans(layout: Layout, history: Sequence[Sample], sla: Sla, periods: Pe
 
 
 def _describe_excess(layout: Layout, load: Load, sla: Sla) -> str:
-    """Which limit is exceeded; "" = none."""
+    """Returns which limit is exceeded; "" means none."""
     shards = sorted(load.shards.items(), key=lambda item: -sla.weigh(item[1]))
     for shard, one in shards:
         if one.rate > sla.rate:

@@ -19,13 +19,15 @@ MINOR = 0.05
 
 
 class Placement(NamedTuple):
+    """Assigns producers to shards. `relocated` names those that do not follow their hash."""
+
     relocated: dict[str, int]
     peak: float
     """The load to be expected on the busiest shard."""
 
 
 def find_spread(load: Load, sla: Sla, writable: int) -> list[str]:
-    """The producers to spread: one that fills a shard alone, and hot ones if they are fewer than the shards."""
+    """Returns the producers to spread: one that fills a shard alone, and hot ones if they are fewer than the shards."""
     weights = {name: sla.weigh(traffic) for name, traffic in load.producers.items()}
     floor = MINOR * max(weights.values(), default=0)
     major = [name for name, weight in weights.items() if weight >= floor]
@@ -35,7 +37,8 @@ def find_spread(load: Load, sla: Sla, writable: int) -> list[str]:
 
 
 def place(layout: Layout, load: Load, sla: Sla, writable: int) -> Placement:
-    """Where the producers go if so many shards take sends. Those that `load` does not name follow their hash."""
+    """Returns where the producers go if so many shards take sends. Those that `load` does not name follow their
+    hash."""
     weights = {name: sla.weigh(traffic) for name, traffic in load.producers.items()}
     places = {name: locate_producer(layout, name) for name in sorted(weights, key=lambda name: -weights[name])}
     named = _add_up(places, weights, layout.writable)
@@ -57,7 +60,8 @@ def place(layout: Layout, load: Load, sla: Sla, writable: int) -> Placement:
 
 
 def _is_worth_moving(levels: list[float], shard: int, weight: float) -> bool:
-    """From a shard above the mean to the emptiest one, if that narrows the gap between them by a fifth."""
+    """Returns whether the shard is above the mean, and moving this weight to the emptiest one narrows their gap by a
+    fifth."""
     return levels[shard] > sum(levels) / len(levels) and 0 < weight <= 0.9 * (levels[shard] - min(levels))
 
 

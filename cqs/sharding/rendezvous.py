@@ -16,7 +16,8 @@ _BITS = 53
 
 
 class Ring:
-    """Servers by name, each with a weight above 0: one of weight 2 gets twice as many keys as one of weight 1."""
+    """Assigns keys to named servers. Each has a weight above 0: one of weight 2 gets twice as many keys as one of
+    weight 1."""
 
     __slots__ = ("_servers",)
 
@@ -26,19 +27,19 @@ class Ring:
         self._servers = [(name, name.encode(), weight) for name, weight in sorted(weights.items())]
 
     def owner(self, key: bytes) -> str:
-        """The name of the server that holds the key."""
+        """Returns the name of the server that holds the key."""
         if len(self._servers) == 1:
             return self._servers[0][0]
         return max(self._servers, key=lambda server: _score(server[1], server[2], key))[0]
 
     def rank(self, key: bytes) -> list[str]:
-        """The names of all servers, the key's owner first; each is the owner once those before it are gone."""
+        """Returns the names of all servers, the key's owner first; each is the owner once those before it are gone."""
         return [server[0] for server in sorted(self._servers, key=lambda server: -_score(server[1], server[2], key))]
 
 
 def _score(name: bytes, weight: float, key: bytes) -> float:
-    """weight / -ln(u) with u uniform in (0, 1): the probability that a server has the highest score is its share of the
-    total weight."""
+    """Returns weight / -ln(u) with u uniform in (0, 1): the probability that a server has the highest score is its
+    share of the total weight."""
     drawn = int.from_bytes(blake2b(key, digest_size=8, key=blake2b(name, digest_size=32).digest()).digest(), "big")
     uniform = ((drawn >> (64 - _BITS)) + 0.5) / (1 << _BITS)
     return weight / -math.log(uniform)

@@ -16,13 +16,14 @@ _GOLDEN_64 = 0x9E37_79B9_7F4A_7C15
 
 
 def is_routed_by_group(queue: Queue) -> bool:
-    """Whether the order or the limits of a group need its messages in one shard, so that the count can't change."""
+    """Returns whether the order or the limits of a group need its messages in one shard, so that the count can't
+    change."""
     return queue.settings.is_fifo or queue.pool is not None
 
 
 def find_shard(queue: Queue, producer: str, group: str | None, turn: int = 0) -> int:
-    """On a FIFO queue the group's shard, in a pool the tenant's, on any other queue the producer's. `turn`
-    counts the calls, and chooses the shard for a producer that is spread."""
+    """Returns the number of a message's shard: on a FIFO queue the group's, in a pool the tenant's, on any other queue
+    the producer's. `turn` counts the calls, and chooses the shard for a producer that is spread."""
     if queue.layout is None:
         return 0
     if is_routed_by_group(queue):
@@ -32,15 +33,15 @@ def find_shard(queue: Queue, producer: str, group: str | None, turn: int = 0) ->
 
 
 def locate_producer(layout: Layout, producer: str) -> int:
-    """Its shard, or SPREAD."""
+    """Returns the producer's shard, or SPREAD if its sends go to all shards."""
     shard = layout.relocated.get(producer)
     return hash_to_shard(producer, layout.writable) if shard is None else shard
 
 
 @lru_cache(_KEYS_MAX)
 def hash_to_shard(key: str, count: int) -> int:
-    """Jump consistent hashing (Lamping and Veach): one more shard takes a share of each other shard's keys, and no
-    other key moves. Stored data depends on the result."""
+    """Maps a key to one of `count` shards by jump consistent hashing (Lamping and Veach): one more shard takes a share
+    of each other shard's keys, and no other key moves. Stored data depends on the result."""
     state, shard, candidate = int.from_bytes(blake2b(key.encode(errors="replace"), digest_size=8).digest()), 0, 0
     while candidate < count:
         shard, state = candidate, (state * 2_862_933_555_777_941_757 + 1) & _MASK_64

@@ -31,6 +31,8 @@ REMOVED_MAX = 16
 
 
 class ServerState(StrEnum):
+    """Says whether a cache server holds shards, is out of use for now, or was removed."""
+
     IN = "in"
     OUT = "out"
     """Nodes keep connected to it, but it has no shards."""
@@ -38,7 +40,7 @@ class ServerState(StrEnum):
 
 
 class ListedServer(msgspec.Struct, frozen=True, kw_only=True):
-    """`url` has no credentials."""
+    """Describes one cache server in the stored list. `url` has no credentials."""
 
     name: str
     url: str = ""
@@ -54,7 +56,8 @@ class ListedServer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServerList(msgspec.Struct, frozen=True, kw_only=True):
-    """At least one server is in. `version` and `digest` identify the configuration that the list began with."""
+    """Holds one revision of the list of cache servers, and places shards on them. At least one server is in. `version`
+    and `digest` identify the configuration that the list began with."""
 
     version: int
     digest: str
@@ -76,7 +79,8 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def _members_term(self) -> int:
-        """A revision that an older version wrote may have changed the members."""
+        """The revision at which the members last changed, or may have. A revision that an older version wrote may have
+        changed the members."""
         return self.revision if self.members_revision is msgspec.UNSET else self.members_revision
 
     @property
@@ -93,7 +97,7 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.version + self.term} {self.digest}"
 
     def select(self, *states: ServerState) -> dict[str, ListedServer]:
-        """The servers in these states, by name."""
+        """Returns the servers in these states, by name."""
         return {server.name: server for server in self.servers if server.state in states}
 
     @property
@@ -102,7 +106,7 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         return self.select(ServerState.IN, ServerState.OUT)
 
     def place(self, shard: Shard) -> tuple[str, int]:
-        """The name of the shard's server, and its term."""
+        """Returns the name of the shard's server, and its term."""
         by_name, term = {server.name: server for server in self.servers}, 0
         # Nodes of all versions hash these bytes.
         key = b"cqs:{%b}:state" % format_tag(find_first(shard))
@@ -117,7 +121,7 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         raise AssertionError("no server is in")
 
     def revise(self, changed: Iterable[ListedServer]) -> ServerList:
-        """The next revision, with these servers added or replaced; it sets their terms."""
+        """Returns the next revision, with these servers added or replaced; it sets their terms."""
         revision, servers = self.revision + 1, {server.name: server for server in self.servers}
         for server in changed:
             before = servers.get(server.name) or ListedServer(name=server.name, state=ServerState.REMOVED)
@@ -131,14 +135,14 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(revised, members_revision=members_revision)
 
     def renew_terms(self) -> ServerList:
-        """The next revision, in which every shard begins a new term where it is."""
+        """Returns the next revision, in which every shard begins a new term where it is."""
         revision = self.revision + 1
         servers = [msgspec.structs.replace(one, term=revision) for one in self.select(ServerState.IN).values()]
         others = self.select(ServerState.OUT, ServerState.REMOVED).values()
         return msgspec.structs.replace(self, revision=revision, servers=(*servers, *others))
 
     def reconfigure(self, configured: ServerList) -> ServerList:
-        """The next revision, with the configured servers. Added ones stay, unless the version changes."""
+        """Returns the next revision, with the configured servers. Added ones stay, unless the version changes."""
         dropped = [server for server in self.servers if not server.is_added or configured.version != self.version]
         others = [msgspec.structs.replace(server, state=ServerState.REMOVED) for server in dropped]
         changed = {server.name: server for server in (*others, *configured.servers)}
@@ -147,7 +151,7 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def build_configured(version: int, urls: Mapping[str, str]) -> ServerList:
-    """The list of a configuration; `urls` by name."""
+    """Returns the list of a configuration; `urls` by name."""
     names = sorted(urls)
     return ServerList(
         version=version,

@@ -12,7 +12,7 @@ _ID_BITS = 64
 
 
 class Shard(msgspec.Struct, frozen=True, gc=False):
-    """The part of a queue that lives on one cache server. `storage_id` identifies it and its generation."""
+    """A shard is the part of a queue that lives on one cache server. `storage_id` identifies it and its generation."""
 
     storage_id: int
     is_fifo: bool = False
@@ -23,12 +23,12 @@ class Shard(msgspec.Struct, frozen=True, gc=False):
 
 
 def shard_of(queue: Queue) -> Shard:
-    """The shard that this value of the queue stands for."""
+    """Returns the shard that this value of the queue stands for."""
     return Shard(queue.storage_id, queue.settings.is_fifo, queue.shard)
 
 
 def find_first(shard: Shard) -> Shard:
-    """Shard 0 of the same queue and generation."""
+    """Returns shard 0 of the same queue and generation."""
     if not shard.number:
         return shard
     uid, generation = divmod(shard.storage_id, 1 << GENERATION_BITS)
@@ -36,12 +36,13 @@ def find_first(shard: Shard) -> Shard:
 
 
 def format_tag(shard: Shard) -> bytes:
-    """The shard's name in the keys of a cache server. Older versions read number and storage id as one unknown id."""
+    """Returns the shard's name in the keys of a cache server. Older versions read number and storage id as one unknown
+    id."""
     return f"{_base_36(shard.number << _ID_BITS | shard.storage_id)}:{shard.term}".encode()
 
 
 def parse_tag(tag: bytes, *, is_fifo: bool) -> Shard:
-    """The inverse of `format_tag`."""
+    """Returns the shard for which `format_tag` made this name."""
     name, term = tag.split(b":")
     number, storage_id = divmod(int(name, 36), 1 << _ID_BITS)
     return Shard(storage_id, is_fifo, number, int(term))

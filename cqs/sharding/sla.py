@@ -14,8 +14,9 @@ TIMED_RATE_MIN = 1.0
 
 
 class Sla(msgspec.Struct, frozen=True, kw_only=True):
-    """The defaults suit two fast cores, on which one node and its Redis pass 2,000 unbatched messages a second, and one
-    node 100 MB; from send to delivery takes under 50 ms below saturation, and seconds above it."""
+    """Holds the autoscaler's limits for a queue: the range of its shard count, and the most that one shard should
+    carry. The defaults suit two fast cores, on which one node and its Redis pass 2,000 unbatched messages a second, and
+    one node 100 MB; from send to delivery takes under 50 ms below saturation, and seconds above it."""
 
     low: int = 1
     high: int = 1
@@ -26,19 +27,20 @@ class Sla(msgspec.Struct, frozen=True, kw_only=True):
     is_dry_run: bool = False
 
     def weigh(self, traffic: Traffic) -> float:
-        """How many shards these sends fill."""
+        """Returns how many shards these sends fill."""
         return max(traffic.rate / self.rate, traffic.bandwidth / self.bandwidth)
 
     def weigh_clients(self, load: Load) -> float:
-        """How many shards its producers and listeners fill."""
+        """Returns how many shards its producers and listeners fill."""
         return (load.producer_count + load.listeners) / self.clients
 
     def weigh_latency(self, traffic: Traffic) -> float:
-        """The share of the limit."""
+        """Returns the latency as a share of its limit, or 0 if too few deliveries were timed."""
         return traffic.latency_ms / self.latency_ms if traffic.timed >= TIMED_RATE_MIN else 0
 
     def count_needed(self, load: Load, writable: int) -> int:
-        """How many shards would keep the limits if the load were even, whatever the range. One more, if one is slow."""
+        """Returns how many shards would keep the limits if the load were even, whatever the range. One more, if one is
+        slow."""
         is_slow = any(self.weigh_latency(traffic) > 1 for traffic in load.shards.values())
         needed = max(1, self.weigh(load.total), self.weigh_clients(load), writable + 1 if is_slow else 0)
         return min(math.ceil(needed), SHARDS_MAX + 1)
