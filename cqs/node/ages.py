@@ -57,7 +57,8 @@ class _Search:
 
 
 class AgeFinder:
-    """Keeps the ages in one engine's depths true. `build_depth` is given the counts of a queue's readable shards."""
+    """Corrects the age of each queue's oldest message in the metrics, by searching the store. `build_depth` is given
+    the counts of a queue's readable shards."""
 
     def __init__(self, engine: Engine, build_depth: Callable[[Queue, Sequence[Counts]], Depth]) -> None:
         self._engine, self._build_depth = engine, build_depth
@@ -65,7 +66,8 @@ class AgeFinder:
         """By storage id."""
 
     async def run(self) -> None:
-        """Runs for ever. In a large cluster, most nodes pause for longer, as they do between counts."""
+        """Makes a round every PERIOD_MS, for ever. In a large cluster, most nodes pause for longer, as they do between
+        counts."""
         cluster = self._engine.cluster
         while True:
             is_reporting = self._engine.metrics.is_leader() or cluster.maintenance.is_held

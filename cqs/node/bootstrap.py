@@ -51,8 +51,8 @@ async def start(engine: Engine) -> None:
 
 
 async def _read_queues(engine: Engine) -> list[Queue]:
-    """Cassandra asks no spare replica for a read of a whole table. So after one of its nodes has died, this read times
-    out until the others have noticed."""
+    """Reads all queues, and in a cluster retries for READ_S_MAX. Cassandra asks no spare replica for a read of a whole
+    table. So after one of its nodes has died, this read times out until the others have noticed."""
     until_s = engine.clock.monotonic_s() + READ_S_MAX
     while True:
         try:
@@ -65,7 +65,7 @@ async def _read_queues(engine: Engine) -> list[Queue]:
 
 
 async def _join(engine: Engine) -> None:
-    """Waits out a rival that has just died."""
+    """Sends heartbeats until this node has joined the cluster. Waits out a rival that has just died."""
     membership, refusals = engine.cluster.membership, 0
     while True:
         await membership.send_heartbeat()
@@ -81,7 +81,8 @@ async def _join(engine: Engine) -> None:
 
 
 async def try_join(engine: Engine) -> bool:
-    """Call after a heartbeat. Whether this node serves from now on. Raises StoreUnavailable, OutcomeUnknown."""
+    """Tries to begin serving, and returns whether this node serves from now on. Call it after a heartbeat. Raises
+    StoreUnavailable, OutcomeUnknown."""
     cluster = engine.cluster
     membership, lease = cluster.membership, cluster.bootstrap
     if membership.exclusion.rival or not membership.is_settled:
@@ -101,14 +102,15 @@ async def try_join(engine: Engine) -> bool:
 
 
 async def _outdate_redis(engine: Engine) -> bool:
-    """For a node without Redis: a paused node that has Redis must not trust it when it wakes. False: try again."""
+    """Gives all shards in Redis new terms when a node without Redis serves, so that a paused node does not trust them
+    when it wakes. Returns False if it must be repeated."""
     coordination = engine.cluster.coordination
     servers = await coordination.read_server_list()
     return servers is None or await coordination.replace_server_list(servers.renew_terms())
 
 
 async def _drop_shards(engine: Engine) -> None:
-    """Sends heartbeats meanwhile, or other nodes would take this one for dead."""
+    """Drops every shard from the cache. Sends heartbeats meanwhile, or other nodes would take this one for dead."""
     queues, beat_s = engine.registry.list_shards(), engine.clock.monotonic_s()
     problems: set[str] = set()
 
@@ -132,7 +134,8 @@ async def _drop_shards(engine: Engine) -> None:
 
 
 async def _note_backlogs(engine: Engine, queues: Sequence[Queue]) -> None:
-    """What a shard held is not trusted, but it makes its queue active long before the sweep would."""
+    """Records which of these shards have messages in the cache. What a shard held is not trusted, but it makes its
+    queue active long before the sweep would."""
     with suppress(CacheUnavailable):
         for queue, snapshot in zip(queues, await engine.cache.survey(list(map(shard_of, queues))), strict=True):
             if snapshot is not None:

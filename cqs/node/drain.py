@@ -21,7 +21,7 @@ _ON, _OFF = "on", "off"
 
 
 class Drained(msgspec.Struct, frozen=True):
-    """The result of a change: how many waiting receives were answered, and how many workers applied it."""
+    """Reports how many waiting receives a drain or a resume answered, and how many workers applied it."""
 
     answered: int
     workers: int
@@ -35,7 +35,8 @@ async def drain(engine: Engine) -> Drained:
 
 
 def hand_over(election: Election) -> None:
-    """Has this server's term ended soon. Raises UnsupportedOperation if no other server could begin the next."""
+    """Asks the active server of a pair to end its term soon. Raises UnsupportedOperation if no other server could begin
+    the next."""
     if not list_standbys(election.servers):
         raise UnsupportedOperation("No standby could take over, so this server stays active. `cqs doctor` says why.")
     election.hand_over_requested.set()
@@ -49,7 +50,7 @@ async def resume(engine: Engine) -> Drained:
 
 
 async def join(engine: Engine) -> None:
-    """Call when a worker starts: it takes part in drains from now on, and is drained if its peers are."""
+    """Makes a starting worker take part in drains, and drains it if its peers are drained."""
 
     async def handle_drain(state: str) -> bytes:
         return b"%d" % _apply(engine, state)
@@ -64,7 +65,7 @@ async def join(engine: Engine) -> None:
 
 
 def _apply(engine: Engine, state: str) -> int:
-    """Applies it to this worker; returns how many receives were waiting here."""
+    """Drains or resumes this worker; returns how many receives were waiting here."""
     waiting = len(engine.waiters)
     if state == _ON:
         engine.waiters.drain()

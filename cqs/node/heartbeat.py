@@ -58,13 +58,14 @@ async def run_work(engine: Engine) -> None:
 
 
 async def step(engine: Engine) -> None:
-    """One turn of both loops. Raises StoreUnavailable, OutcomeUnknown."""
+    """Runs one turn of both loops. Raises StoreUnavailable, OutcomeUnknown."""
     await beat(engine)
     await work(engine)
 
 
 async def beat(engine: Engine) -> None:
-    """Raises StoreUnavailable, OutcomeUnknown."""
+    """Sends one heartbeat, tries to join again if this node stands by, and fails cache servers over. Raises
+    StoreUnavailable, OutcomeUnknown."""
     cluster, began_s = engine.cluster, engine.clock.monotonic_s()
     try:
         await cluster.membership.send_heartbeat()
@@ -80,7 +81,8 @@ async def beat(engine: Engine) -> None:
 
 
 async def work(engine: Engine) -> None:
-    """Raises StoreUnavailable, OutcomeUnknown."""
+    """Exchanges announcements, updates the dirty marks, and takes or renews the leader's leases. Raises
+    StoreUnavailable, OutcomeUnknown."""
     cluster, coherence = engine.cluster, engine.coherence
     await cluster.announcements.flush()
     if cluster.membership.exclusion.refusal:
@@ -99,9 +101,9 @@ async def work(engine: Engine) -> None:
 
 
 async def leave(engine: Engine) -> None:
-    """This node stops, with all calls answered. First it repairs what its caches did not confirm, as far as they
-    respond. A mark left behind would make other nodes drop the shard, and the refill would miss the leases of the last
-    moment. Raises StoreUnavailable, OutcomeUnknown."""
+    """Takes this node out of the cluster, once all its calls are answered. First it repairs what its caches did not
+    confirm, as far as they respond. A mark left behind would make other nodes drop the shard, and the refill would miss
+    the leases of the last moment. Raises StoreUnavailable, OutcomeUnknown."""
     try:
         if not engine.cluster.is_standalone:
             await engine.coherence.repair.step()
@@ -111,7 +113,8 @@ async def leave(engine: Engine) -> None:
 
 
 async def _apply_announcements(engine: Engine) -> None:
-    """If a step fails, the inbox is kept, and all steps are repeated at the next heartbeat."""
+    """Receives the new announcements, and applies them. If a step fails, the inbox is kept, and all steps are repeated
+    at the next heartbeat."""
     announcements, coherence = engine.cluster.announcements, engine.coherence
     began_s, began_ms = engine.clock.monotonic_s(), engine.clock.now_ms()
     await announcements.receive()

@@ -16,7 +16,7 @@ COUNT_S = 15.0
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever. While topics can't be read, the last counts stay."""
+    """Updates the counts in the metrics every COUNT_S, for ever. While topics can't be read, the last counts stay."""
     while True:
         await engine.clock.sleep(COUNT_S)
         with suppress(CqsError):
@@ -24,8 +24,8 @@ async def run(engine: Engine) -> None:
 
 
 async def count(engine: Engine) -> Counter[TopicName]:
-    """From the sampled depths. Copies for a subscription that has ended wait for nobody, and are left out. Raises
-    StoreUnavailable."""
+    """Counts the kept copies of each topic, from the sampled depths. Copies for a subscription that has ended wait for
+    nobody, and are left out. Raises StoreUnavailable."""
     metrics, counts = engine.metrics, Counter[TopicName]()
     held = {depth.name: depth.messages for depth in metrics.depths.held() if depth.name.account == KEPT_ACCOUNT}
     queues = [queue for queue in map(engine.registry.get, held) if queue is not None]

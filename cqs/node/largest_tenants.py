@@ -36,7 +36,7 @@ async def run(engine: Engine, is_reporting: Callable[[], bool]) -> None:
 
 
 async def rank_all(engine: Engine) -> None:
-    """Does one round. A pool that can't be counted loses its ranking."""
+    """Updates the ranking of tenants in each pool that has series. A pool that can't be counted loses its ranking."""
     metrics = engine.metrics
     queues = (engine.registry.get(QueueName(stats.account, stats.name)) for stats in metrics.queues)
     pools = {queue.uid: queue for queue in queues if queue is not None and queue.pool is not None}

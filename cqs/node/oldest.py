@@ -55,7 +55,8 @@ class _Due:
 
 
 class OldestRecorder:
-    """Belongs to one engine. Its dictionaries are by the queues' uids."""
+    """Writes the time of each queue's oldest stored message to the journal, for the audit. Belongs to one engine. Its
+    dictionaries are by the queues' uids."""
 
     def __init__(self, engine: Engine, journal: Journal) -> None:
         self._engine, self._journal = engine, journal
@@ -79,7 +80,8 @@ class OldestRecorder:
             await self.step()
 
     async def step(self) -> None:
-        """One round. A queue that can't be read gets no record, and is read again in the next one."""
+        """Records the oldest message of each queue that is due, and then of all together. A queue that can't be read
+        gets no record, and is read again in the next one."""
         clock, cluster, problem = self._engine.clock, self._engine.cluster, ""
         self._take_arrivals()
         if cluster.homes is not None or not cluster.maintenance.is_held:
@@ -133,7 +135,8 @@ class OldestRecorder:
         return list(self._due)
 
     async def _record(self, uids: Sequence[int]) -> None:
-        """The clock is read first: the arrivals, the queues' shards and the store then have all that came before."""
+        """Finds and records the oldest message of these queues. The clock is read first: the arrivals, the queues'
+        shards and the store then have all that came before."""
         engine = self._engine
         read_ms = await engine.coherence.expiry.read_earlier_clock_ms() - self._behind_ms
         engine.addresses.raise_above(ids.first_at(read_ms))  # No later send is covered if the clock is set back.
@@ -152,7 +155,7 @@ class OldestRecorder:
                 await asyncio.sleep(0)
 
     async def _read_queues(self, uids: Sequence[int]) -> list[Queue]:
-        """As they are now: another node may just have purged one, or given it more shards."""
+        """Reads the queues as they are now: another node may just have purged one, or given it more shards."""
         registry, queues = self._engine.registry, []
         for number, known in enumerate(filter(None, map(registry.of_uid, uids))):
             if number % QUEUES_AT_ONCE == 0:

@@ -50,7 +50,8 @@ _Runs = dict[str, Run]
 
 
 class RunRecorder:
-    """Belongs to one event loop. `name`: the server's, in case it has no journal."""
+    """Keeps the store's record of when each server ran, and copies it into the journal. Belongs to one event loop.
+    `name` is the server's, in case it has no journal."""
 
     def __init__(self, store: Store, cluster: Cluster, journal: Journal | None, name: str) -> None:
         self._store, self._cluster, self._clock, self._journal = store, cluster, cluster.clock, journal
@@ -68,21 +69,21 @@ class RunRecorder:
         self._remote_nodes: list[Node] = []
         """Those of data centres that keep no record."""
         self._absences: dict[str, int] = {}
-        self._told: set[Run] = set()
+        self._journaled: set[Run] = set()
         self._read_s = self._repeated_s = self._clock.monotonic_s()
         if journal is not None:
             journal.run = self._me.id
 
     async def begin(self) -> None:
-        """Enters this run, or leaves that to `run` if the store fails or is slow."""
+        """Adds this server's run to the record, or leaves that to `run` if the store fails or is slow."""
         with suppress(CqsError, TimeoutError):
             async with asyncio.timeout(_WAIT_S):
                 await self.step()
         if self._runs is None:
-            self._tell([self._me])
+            self._write_runs([self._me])
 
     async def run(self) -> None:
-        """Until it is cancelled; returns if there is neither a journal nor a record."""
+        """Keeps the record up to date until it is cancelled; returns if there is neither a journal nor a record."""
         while self._runs != {}:
             is_calm = self._cluster.is_standalone and self._runs
             await self._clock.sleep(RENEW_MS / 1_000 if is_calm else LOOK_S)
@@ -112,8 +113,8 @@ class RunRecorder:
             self._read_s = now_s
         if now_s - self._repeated_s >= REPEAT_S:
             self._repeated_s = now_s
-            self._told = {run for run in self._told if 0 < run.ended_ms < self._clock.now_ms() - RECENT_MS}
-            self._tell_all()
+            self._journaled = {run for run in self._journaled if 0 < run.ended_ms < self._clock.now_ms() - RECENT_MS}
+            self._write_all_runs()
 
     async def _update(self, revise: Callable[[_Runs], _Runs]) -> None:
         name = _name_record(self._cluster.datacenter)
@@ -123,7 +124,7 @@ class RunRecorder:
             new = _trim(revise(old)) if text or self._journal else old
             if new == old or await self._store.replace_checkpoint(name, text, encode_runs(new.values())):
                 self._runs = new
-                self._tell_all()
+                self._write_all_runs()
                 return
         raise StoreUnavailable("Other servers keep changing the record of runs.")
 
@@ -164,7 +165,7 @@ class RunRecorder:
         return runs
 
     def _follow_predecessors(self, old: _Runs) -> _Runs:
-        """This server has the store to itself, so all others have ended."""
+        """Adds this run and ends all others, since this server has the store to itself."""
         me = self._me
         if mine := old.get(me.id):
             is_stale = me.term and self._clock.now_ms() - mine.noted_ms >= RENEW_MS
@@ -187,13 +188,13 @@ class RunRecorder:
     def _note(self, run: Run) -> Run:
         return replace(run, noted_ms=max(self._clock.now_ms(), run.noted_ms + 1))
 
-    def _tell_all(self) -> None:
-        self._tell([*(self._runs or {}).values(), *self._remote_runs.values()])
+    def _write_all_runs(self) -> None:
+        self._write_runs([*(self._runs or {}).values(), *self._remote_runs.values()])
 
-    def _tell(self, runs: list[Run]) -> None:
+    def _write_runs(self, runs: list[Run]) -> None:
         if self._journal is not None:
-            self._journal.tell_runs([run for run in runs if run not in self._told])
-        self._told = set(runs)
+            self._journal.tell_runs([run for run in runs if run not in self._journaled])
+        self._journaled = set(runs)
 
 
 def _name_record(datacenter: str) -> str:
@@ -201,7 +202,7 @@ def _name_record(datacenter: str) -> str:
 
 
 def _parse(text: str) -> _Runs:
-    """A damaged record counts as empty, and so is begun again."""
+    """Decodes the record of runs. A damaged record counts as empty, and so is begun again."""
     try:
         return keep_latest(decode_runs(text))
     except msgspec.DecodeError as error:

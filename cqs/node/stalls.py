@@ -60,7 +60,7 @@ async def run(engine: Engine) -> None:
 
 
 async def step(engine: Engine) -> None:
-    """One round."""
+    """Checks the queues whose receives get nothing, and records which of them are stalled."""
     clock, due, unsuspected = engine.clock, _list_due(engine), 0
     for start in range(0, len(due), SURVEYED_MAX):
         batch = due[start : start + SURVEYED_MAX]
@@ -96,7 +96,8 @@ def _note_unreadable(unserved: Unserved, now_s: float, *, is_empty: bool) -> Non
 
 
 def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
-    """The longest unchecked first. Forgets queues that are gone, paused, or no longer asked."""
+    """Lists the queues to check, the longest unchecked first. Forgets queues that are gone, paused, or no longer
+    asked."""
     by_uid, now_s, due = engine.metrics.unserved.by_uid, engine.clock.monotonic_s(), []
     for uid, one in list(by_uid.items()):
         queue = engine.registry.get(one.name)
@@ -112,7 +113,7 @@ def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
 
 
 async def _survey(engine: Engine, shards: Sequence[Queue]) -> dict[int, ShardSummary | None]:
-    """By storage id; None = the cache does not answer."""
+    """Returns each shard's summary by storage id, or None for one whose cache does not answer."""
     summaries: Sequence[ShardSummary | None] = [None] * len(shards)
     with suppress(CacheUnavailable):
         summaries = await engine.coherence.idle.survey(list(map(shard_of, shards)))
@@ -124,7 +125,8 @@ def _is_calm(summary: ShardSummary | None) -> bool:
 
 
 async def _check(engine: Engine, queue: Queue, unserved: Unserved) -> None:
-    """Chooses the newest deliverable message to watch, since the oldest may be about to expire."""
+    """Updates whether a queue is stalled. Chooses the newest deliverable message to watch, since the oldest may be
+    about to expire."""
     asked_s = unserved.asked_s
     found = [one for shard in queue.list_readable() for one in await _list_deliverable(engine, shard, unserved)]
     unserved.withheld &= {one.address for one in found}
@@ -207,7 +209,7 @@ async def _read_entries(engine: Engine, shard: Queue, start: int) -> tuple[list[
 
 
 def _may_wait(pool: Pool | None, entry: Entry, in_flight: int) -> bool:
-    """Whether a limit of the pool may hold the message back. Whose messages are in flight is not known."""
+    """Returns whether a limit of the pool may hold the message back. Whose messages are in flight is not known."""
     if pool is None:
         return False
     limits = pool.get_limits(tenant_of(entry.group))

@@ -61,6 +61,8 @@ HEALTH_S_MAX = 5.0
 
 
 class Totals(NamedTuple):
+    """Holds the number of queues, their messages, and the receives that wait on this node."""
+
     queues: int
     depth: Counts
     """As last sampled."""
@@ -69,7 +71,8 @@ class Totals(NamedTuple):
 
 
 def compute_totals(engine: Engine) -> Totals:
-    """Of the queues that users can list. Those that hold the copies of topics are shown with their subscriptions."""
+    """Adds up the queues that users can list. Those that hold the copies of topics are shown with their
+    subscriptions."""
     hidden = {queue.uid for account in INTERNAL_ACCOUNTS for queue in engine.registry.of_account(account)}
     waiting = len(engine.waiters) - sum(map(engine.waiters.count, hidden))
     return Totals(len(engine.registry) - len(hidden), engine.metrics.depths.totals(without=hidden), waiting)
@@ -91,7 +94,7 @@ async def run(engine: Engine) -> None:
 
 
 class Sampler:
-    """Updates depths and charts."""
+    """Counts the messages of the active queues, and adds samples to the charts."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -107,8 +110,8 @@ class Sampler:
         )
 
     async def sample(self, spread_s: float = 0.0) -> None:
-        """One pass; `spread_s`: the time over which counting is spread. If the cache is unavailable, depths keep their
-        last values, which `cqs.node.ages` corrects."""
+        """Counts queues over a time of `spread_s`, and adds one sample to the charts. If the cache is unavailable,
+        depths keep their last values, which `cqs.node.ages` corrects."""
         engine, metrics = self._engine, self._engine.metrics
         uids = engine.registry.uids
         await self._count(spread_s)
@@ -137,7 +140,7 @@ class Sampler:
             await engine.clock.sleep(max(0.0, begun_s + spread_s * done / wanted - now_s()))
 
     def _choose(self) -> Sequence[Queue]:
-        """The queues of the next round."""
+        """Returns the queues of the next round."""
         engine, activity = self._engine, self._engine.coherence.activity
         if self._is_first_round or not activity.is_complete:
             self._is_first_round = False
@@ -169,7 +172,8 @@ class Sampler:
                 _add(ring, now_ms, [getattr(stats, field) for field in QUEUE_SUMS], peaks)
 
     def _latencies(self) -> list[float]:
-        """In the order of NODE_PEAKS. Of API calls only sends: how long a receive takes is up to the client."""
+        """Returns the latencies since the last sample, in the order of NODE_PEAKS. Of API calls only sends count: how
+        long a receive takes is up to the client."""
         metrics = self._engine.metrics
         by_action = metrics.calls.by_action
         self._sends.look(by_action[name].duration for name in SENDS if name in by_action)
@@ -232,8 +236,8 @@ async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary |
 
 
 async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[int, ShardSummary | None], set[int]]:
-    """By storage id: what the cache has of each shard, and which it has lost; those are refilled. Records activity,
-    and epochs, which saves the next send a lookup."""
+    """Returns, by storage id, what the cache has of each shard and which it has lost; those are refilled. Records
+    activity, and epochs, which saves the next send a lookup."""
     coherence = engine.coherence
     seen = list(zip(shards, await coherence.idle.survey(list(map(shard_of, shards))), strict=True))
     absent = [shard for shard, summary in seen if summary and summary.state.residency is Residency.ABSENT]
@@ -255,14 +259,15 @@ async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[
 
 
 def _mark_uncounted(summary: ShardSummary) -> ShardSummary:
-    """A partial shard is shown as being filled until its overflow is counted."""
+    """Shows a partial shard as being filled until its overflow is counted."""
     if summary.window is None or summary.is_counted:
         return summary
     return ShardSummary(ShardState(Residency.INITIALIZING, summary.state.epoch), summary.counts)
 
 
 def _combine(shards: Sequence[ShardSummary], is_lost: bool) -> ShardSummary:
-    """Several shards as one, without an epoch. Those that are absent and not lost are taken for empty."""
+    """Adds up several shards' summaries to one, without an epoch. Those that are absent and not lost are taken for
+    empty."""
     present = set() if is_lost else {one.state.residency for one in shards}
     residency = next((one for one in (Residency.INITIALIZING, Residency.READY) if one in present), Residency.ABSENT)
     counts = add_counts([one.counts for one in shards])
@@ -270,7 +275,7 @@ def _combine(shards: Sequence[ShardSummary], is_lost: bool) -> ShardSummary:
 
 
 def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
-    """The queue's depth in the form that metrics keep, from the counts of its readable shards."""
+    """Returns the queue's depth in the form that metrics keep, from the counts of its readable shards."""
     return Depth(
         name=queue.key,
         uid=queue.uid,
@@ -284,8 +289,8 @@ def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
 
 
 async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
-    """The part of a scrape that runs in the event loop: queues with series are counted now, the others as last
-    sampled. `is_public`: it is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
+    """Collects a scrape's figures in the event loop: queues with series are counted now, the others as last sampled.
+    `is_public`: it is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
     metrics = engine.metrics
     is_leader = metrics.is_leader()
     depths = await admitted_depths(engine, _list_paused_without_series(engine)) if _reports_depths(engine) else None
@@ -327,7 +332,8 @@ def _count_cache_servers(engine: Engine) -> dict[tuple[str, ...], int]:
 
 
 def _measure_stalls(engine: Engine) -> dict[tuple[str, ...], float]:
-    """Of the queues without series of their own, `_other` has the longest."""
+    """Returns how long each stalled queue has been so. Of the queues without series of their own, `_other` has the
+    longest."""
     found = engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s())
     return {
         (key.account, key.name) if engine.metrics.queues.get(key) else ("", OTHER): found[key]
@@ -344,7 +350,8 @@ def _count_damaged(engine: Engine) -> dict[tuple[str, ...], float]:
 
 
 def _reports_depths(engine: Engine) -> bool:
-    """Of several data centres each counts the queues that it is home to, so one node of each reports them."""
+    """Returns whether this node's metrics include the depths of queues. Of several data centres each counts the queues
+    that it is home to, so one node of each reports them."""
     cluster = engine.cluster
     return engine.metrics.is_leader() if cluster.homes is None else cluster.maintenance.is_held
 
@@ -380,7 +387,7 @@ async def admitted_depths(engine: Engine, also: Sequence[Queue] = ()) -> list[De
 
 
 async def check_health(engine: Engine) -> None:
-    """Returns if store and cache answer. Raises ServiceUnavailable, naming the part that does not."""
+    """Checks that store and cache answer. Raises ServiceUnavailable, naming the part that does not."""
     await _probe("store", engine.store.highest_address())
     await _probe("cache", engine.cache.next_vesting_ms())
 

@@ -19,7 +19,7 @@ _BOUNDS_MS = [1_000 * bound for bound in (*REQUEST_SECONDS.bounds, REQUEST_SECON
 
 
 class WorkloadRecorder:
-    """Belongs to one event loop."""
+    """Writes the settings of queues in use and the durations of calls to the journal. Belongs to one event loop."""
 
     def __init__(self, engine: Engine, journal: Journal) -> None:
         self._calls, self._journal = engine.metrics.calls, journal
@@ -29,7 +29,8 @@ class WorkloadRecorder:
         self._counted: dict[str, list[int]] = {}
 
     def record(self, queues: list[Queue]) -> None:
-        """`queues` have got messages since the last call."""
+        """Records the calls since the last time, and any new settings of `queues`, which have got messages since
+        then."""
         for queue in queues:
             if self._versions.get(queue.uid) != queue.version:
                 self._versions[queue.uid] = queue.version
