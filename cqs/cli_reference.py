@@ -48,23 +48,14 @@ _EXIT_CODES = """\
 
 Errors and warnings go to standard error. The [audit](audit.md#verdicts) has its own codes.
 """
-_DESCRIBED = {
-    "Export and import": ("export", "import"),
-    "Migrating from another server": ("migrate",),
-    "Moving a tenant": ("move-tenant",),
-}
-"""The commands that have no guide, and whose description is therefore on the page."""
 
 
 def as_markdown() -> str:
     parts = [_HEAD]
     for title, commands in SECTIONS.items():
-        rows = [row for name, (_, summary) in commands.items() for row in _list_rows(name, _load(name), summary)]
+        rows = [f"| {', '.join(_list_usages(name, _load(name)))} | {text} |" for name, (_, text) in commands.items()]
         parts += [f"## {title}", "\n".join(["| command | what it does |", "|---|---|", *rows])]
-    for title, names in _DESCRIBED.items():
-        parts.append(f"## {title}")
-        for name in names:
-            parts.append(f"`cqs {name}`: {_format_help(_load(name))}\nSee `cqs {name} --help` for the details.")
+    parts += ["## Migrating from another server", f"`cqs migrate`: {_format_help(_load('migrate'))}"]
     return "\n\n".join([*parts, _EXIT_CODES])
 
 
@@ -74,14 +65,13 @@ def _load(name: str) -> click.Command:
     return command
 
 
-def _list_rows(name: str, command: click.Command, summary: str) -> Iterator[str]:
+def _list_usages(name: str, command: click.Command) -> Iterator[str]:
     if isinstance(command, click.Group):
         for word, child in command.commands.items():
-            first_sentence = re.split(r"(?<=\.) ", " ".join(_format_help(child).split()))[0]
-            yield from _list_rows(f"{name} {word}", child, first_sentence)
+            yield from _list_usages(f"{name} {word}", child)
         return
     arguments = [one for one in command.params if isinstance(one, click.Argument) and one.type != click.UNPROCESSED]
-    yield f"| `{' '.join(['cqs', name, *map(_format_argument, arguments)])}` | {summary} |"
+    yield f"`{' '.join(['cqs', name, *map(_format_argument, arguments)])}`"
 
 
 def _format_argument(argument: click.Argument) -> str:

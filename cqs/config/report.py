@@ -15,6 +15,13 @@ from cqs.config.tables import Key
 
 S = TypeVar("S", bound=Schema)
 
+COMMON = (
+    "host", "port", "public_url", "data_dir", "in_memory", "queues", "region", "account", "auth", "master_key",
+    "users_file", "tls_cert", "tls_key", "trusted_proxies", "postgres", "cassandra", "redis", "node_url",
+    "webhook_hosts", "journal",
+)  # fmt: skip
+"""The settings that the reference lists first."""
+
 
 def rows(loaded: Loaded[S]) -> list[tuple[Setting, str, str]]:
     """Each setting with its value as a user would type it, secrets masked, and its origin."""
@@ -55,15 +62,17 @@ def as_json(loaded: Loaded[S]) -> str:
 
 def as_markdown(schema: type[Schema] = Config) -> str:
     """The text of docs/reference/configuration.md."""
-    parts = [_HEAD]
+    others = {setting.name: setting for setting in settings(schema)}
+    common = [others.pop(name) for name in COMMON if name in others]
+    parts = [_HEAD, _list_settings("Common settings", common)]
     for name, section in sections(schema):
-        parts.append(f"\n## {section.__doc__}\n\n| setting | default | what it does |\n|---|---|---|\n")
-        for setting in settings(schema):
-            if setting.section == name:
-                default = _code(setting.kind.told(setting.default))
-                parts.append(f"| `{setting.name}` | {default} | {_describe(setting)} |\n")
-    topic_keys = topics.KEYS | topics.SUBSCRIPTION_KEYS
-    return "".join([*parts, _QUEUES, _list_keys(queues.KEYS), _TOPICS, _list_keys(topic_keys), _FOREIGN])
+        parts.append(_list_settings(section.__doc__ or name, [one for one in others.values() if one.section == name]))
+    return "".join([*parts, _QUEUES, _list_keys(queues.KEYS), _TOPICS, _list_keys(topics.SUBSCRIPTION_KEYS), _FOREIGN])
+
+
+def _list_settings(title: str, listed: list[Setting]) -> str:
+    lines = (f"| `{one.name}` | {_code(one.kind.told(one.default))} | {_describe(one)} |\n" for one in listed)
+    return "".join([f"\n## {title}\n\n| setting | default | what it does |\n|---|---|---|\n", *lines])
 
 
 def _list_keys(keys: Mapping[str, Key]) -> str:
@@ -72,7 +81,11 @@ def _list_keys(keys: Mapping[str, Key]) -> str:
 
 
 def _describe(setting: Setting) -> str:
-    allowed = setting.kind.expects if setting.kind.brief is None else setting.kind.brief
+    """Returns the help with the range or the choices, and for a common setting with the format of any value."""
+    kind = setting.kind
+    if setting.name not in COMMON and (kind.brief is None or kind.is_list):
+        return setting.help
+    allowed = kind.expects if kind.brief is None else kind.brief
     return f"{setting.help} ({allowed})" if allowed else setting.help
 
 
@@ -162,6 +175,8 @@ from the file stays as it was. With `auth = "enforced"`, a subscribed queue need
 A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts`
 does not allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL
 replaces the old one; `cqs config` and errors show `****` instead.
+
+A topic takes `name`, `account`, `attributes` and `tags`, like a queue. A subscription takes these keys:
 """
 
 _FOREIGN = """

@@ -201,10 +201,11 @@ def test_the_guide_of_the_pair(network):
     backup = guide.find_block("umask")
     application.send()
     dumped = {url: set(bodies) for url, bodies in application.waiting.items()}
-    run_shell(first.host, backup.partition("# Only to restore")[0], PGPASSWORD=password)
+    run_shell(first.host, backup, PGPASSWORD=password)
     application.exchange()
     first.stop()
-    run_shell(first.host, re.sub(r"pg_dump .*", "", backup), PGPASSWORD=password)
+    restore = guide.find_block("pg_restore") + guide.find_command("cqs key reseal")
+    run_shell(first.host, re.sub(r"pg_dump .*", restore, backup), PGPASSWORD=password)
     site.start_servers(first, second)
     wait_until(lambda: site.probe(f"{site.url}/ready") == 200, 120)
     application.waiting = dumped

@@ -117,7 +117,7 @@ class Reader:
         self.environment |= dict(re.findall(r"(AWS_\w+)=(\S+)", told))
 
     def run_backup(self, program):
-        lines = find_block("umask").splitlines()
+        lines = [*(find_block("umask") + find_block("pg_restore")).splitlines(), find_command("cqs key reseal")]
         self.run("\n".join(one for one in lines if one.startswith(("umask", "url=", program))))
 
     def _read_start(self, unit, machine=0):

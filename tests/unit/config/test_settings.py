@@ -207,6 +207,13 @@ def test_reference_in_docs_is_current() -> None:
     assert (ROOT / "docs/reference/configuration.md").read_text() == report.as_markdown(), "run `make docs`"
 
 
+def test_reference_lists_each_setting_once_and_the_common_ones_first() -> None:
+    names = re.findall(r"^\| `(\w+)`", report.as_markdown().partition("## Queues declared")[0], re.MULTILINE)
+
+    assert tuple(names[:20]) == report.COMMON
+    assert sorted(names) == sorted(setting.name for setting in settings())
+
+
 def test_example_in_docs_is_a_valid_file(file: Path) -> None:
     file.write_text(report.as_markdown().split("```toml\n")[1].split("```")[0])
 
