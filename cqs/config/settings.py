@@ -27,8 +27,8 @@ class Backends:
     postgres: str = setting(
         "",
         values.connection_string(),
-        "PostgreSQL that stores everything, as a connection string of libpq; the PG* variables supply what it lacks. "
-        "Of the servers with the same database and schema, one is active and the others stand by.",
+        "PostgreSQL that stores everything, as a connection string of libpq; the PG* variables supply what it lacks."
+        " Servers with the same database and schema form a pair.",
     )
     postgres_password_file: str = setting(
         "",
@@ -87,7 +87,7 @@ class Backends:
     cassandra_writes: str = setting(
         "local",
         values.choice("local", "each"),
-        "Data centres that must have stored a send or delete before it is acknowledged: the local one, or each.",
+        "Data centres that must have stored a send or delete before it is acknowledged.",
     )
     cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
     cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
@@ -315,13 +315,12 @@ class Storage:
         120_000,
         values.integer(10, 1_000_000_000),
         "Visible messages of a queue, or of each of its shards, that the cache holds. The others wait in the store. "
-        "Pools and fair queues are limited only by Redis's maxmemory.",
+        "Pools and fair queues are exempt.",
     )
     is_leases: bool = setting(
         True,
         values.switch(),
-        "Store receives durably, so that messages in flight stay hidden, and counted, when the cache is lost. A crash "
-        "may still repeat the standard receives of the last 20 ms.",
+        "Store receives durably, so that messages in flight stay hidden, and counted, when the cache is lost.",
     )
 
 
@@ -402,8 +401,7 @@ class Security:
     is_allow_plain_messages: bool = setting(
         False,
         values.switch(),
-        "Confirms that encrypt_messages is off on purpose, on a store that has had it on. Otherwise the server is "
-        "degraded.",
+        "Confirms that encrypt_messages is off on purpose, on a store that has had it on.",
     )
     users_file: str = setting(
         "",
@@ -415,8 +413,7 @@ class Security:
     users_file_removed: str = setting(
         "keep",
         values.choice("keep", "disable"),
-        "What happens to a user or key that has left users_file. keep: it goes on working, and the log and "
-        "`cqs doctor` name it. disable: it is disabled.",
+        "What happens to a user or key that has left users_file. With keep, it goes on working.",
     )
     trusted_proxies: tuple[Network, ...] = setting(
         (),
@@ -432,8 +429,8 @@ class Notifications:
     webhook_hosts: tuple[str, ...] = setting(
         (),
         values.hosts(),
-        "Hosts that webhooks may call: names, `*.domain`, `*`, addresses and networks. A name may lead to public "
-        "addresses and listed networks only. Empty: none, or `localhost` if auth is open and host is loopback.",
+        "Hosts that webhooks may call: names, `*.domain`, `*`, addresses and networks. A private address needs its "
+        "network listed. Empty: none, or `localhost` if auth is open and host is loopback.",
     )
     webhook_timeout_ms: int = setting(
         15_000, values.duration(100, 300_000), "Time for a webhook's receiver to be reached and to answer."
@@ -511,7 +508,7 @@ class Journaling:
     journal: str = setting(
         "off",
         values.choice("off", "sampled", "full"),
-        "Record what happens to messages: off = none, sampled = one in journal_sample, full = all.",
+        "Record what happens to messages, for audits and replays.",
     )
     journal_dir: str = setting(
         "",
@@ -521,8 +518,8 @@ class Journaling:
     journal_url: str = setting(
         "",
         values.archive_url(),
-        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional "
-        "dependency s3; the AWS_* variables give its credentials, region and endpoint.",
+        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional"
+        " dependency s3, and the AWS_* variables.",
     )
     journal_node: str = setting(
         "",
@@ -533,12 +530,12 @@ class Journaling:
         100, values.integer(1, 1_000_000), "With journal = sampled, one message in this many is recorded."
     )
     journal_file_max: int = setting(
-        64_000_000, values.size(10_000, 1_000_000_000), "Size at which a journal file is closed and compressed."
+        64_000_000, values.size(10_000, 1_000_000_000), "Size at which a journal file is closed."
     )
     journal_file_age_ms: int = setting(
         600_000,
         values.duration(1_000, 24 * _HOUR_MS),
-        "Age at which a journal file is closed and compressed. With journal_url, the default is 30s.",
+        "Age at which a journal file is closed. With journal_url, the default is 30s.",
     )
     journal_max: int = setting(
         10_000_000_000,

@@ -167,7 +167,7 @@ QUEUE_OLDEST = _depth(
     "Age of the oldest visible or in-flight message, however often it was received. 0 = none.",
     "ApproximateAgeOfOldestMessage",
 )
-QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue; older messages are deleted.")
+QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue.")
 QUEUE_GROUPS = _depth(
     "groups_in_flight",
     "Message groups with messages in flight (only FIFO queues).",
@@ -182,7 +182,7 @@ POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their 
 POOL_ZONES = _depth(
     "pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants (only pools)."
 )
-POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused (only pools).")
+POOL_PAUSED = _depth("pool_paused_tenants", "Paused tenants of a pool.")
 TENANT_VISIBLE = _depth(
     "pool_tenant_messages_visible",
     "Visible messages of a pool's ten largest tenants, counted about every 15 s. Only for scrapes that are "
@@ -205,9 +205,7 @@ SHARD_GAUGES: dict[str, Metric] = {
     "is_at_cap": _depth(
         "shards_at_cap", "1 if the load needs more shards than cqs:shards allows (only sharded queues)."
     ),
-    "needs_servers": _depth(
-        "shards_need_servers", "1 if more Redis servers would help: the load needs more shards than there are servers."
-    ),
+    "needs_servers": _depth("shards_need_servers", "1 if the load needs more shards than there are Redis servers."),
 }
 """By the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
@@ -270,7 +268,7 @@ GC_GRACE = _declare(
 CERTIFICATE_EXPIRY = _declare(
     "cqs_certificate_expiry_timestamp_seconds",
     Kind.GAUGE,
-    "When the TLS certificate that new connections get expires, in Unix time (only with tls_cert).",
+    "When the TLS certificate that new connections get expires, in Unix time.",
 )
 UNRESOLVED_NAMES = _declare(
     "cqs_unresolved_names",
@@ -280,19 +278,17 @@ UNRESOLVED_NAMES = _declare(
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,
-    "Events that are missing in this node's event journal; above 0, an audit is unproven. Only with "
-    "journal = sampled or full.",
+    "Events that are missing in this node's event journal; above 0, an audit is unproven.",
 )
 JOURNAL_UPLOAD_LAG = _declare(
     "cqs_journal_upload_lag_seconds",
     Kind.GAUGE,
-    "How long the oldest closed journal file has waited for its upload (only with journal_url).",
+    "How long the oldest closed journal file has waited for its upload.",
 )
 JOURNAL_UPLOAD_PENDING = _declare(
     "cqs_journal_upload_pending_bytes",
     Kind.GAUGE,
-    "Size of the closed journal files that wait for their upload; the same for all workers of a server. Beyond "
-    "journal_max the oldest are lost (only with journal_url).",
+    "Size of the closed journal files that wait for their upload; the same for all workers of a server.",
 )
 
 _CALL_BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 20.0)
@@ -351,20 +347,18 @@ DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store u
 STORE_TROUBLE = _declare(
     "cqs_store_out_of_reach",
     Kind.GAUGE,
-    "1 while this node's heartbeats do not reach Cassandra or PostgreSQL: some or all sends and receives fail.",
+    "1 while this node's heartbeats do not reach Cassandra or PostgreSQL.",
 )
-ACTIVE = _declare("cqs_active", Kind.GAUGE, "1 on the active server of a pair, 0 on a standby (only with PostgreSQL).")
-STANDBYS = _declare(
-    "cqs_standby_servers", Kind.GAUGE, "Servers that stand by and could take over (only with PostgreSQL)."
-)
+ACTIVE = _declare("cqs_active", Kind.GAUGE, "1 on the active server of a pair, 0 on a standby.")
+STANDBYS = _declare("cqs_standby_servers", Kind.GAUGE, "Standbys of a pair that could take over.")
 SYNCHRONOUS_REPLICA = _declare(
     "cqs_synchronous_replica",
     Kind.GAUGE,
-    "1 while commits wait for a replica, or disk_replicated is set; else a failover loses data (only with PostgreSQL).",
+    "1 while commits wait for a replica, or disk_replicated is set (only with PostgreSQL).",
 )
-CALLS_HELD = _declare("cqs_calls_held", Kind.GAUGE, "Calls that wait for an active server (only with PostgreSQL).")
+CALLS_HELD = _declare("cqs_calls_held", Kind.GAUGE, "Calls that wait for a pair's active server.")
 CALLS_FORWARDED = _declare(
-    "cqs_calls_forwarded_total", Kind.COUNTER, "Calls that were passed on to the active server (only with PostgreSQL)."
+    "cqs_calls_forwarded_total", Kind.COUNTER, "Calls that were passed on to a pair's active server."
 )
 TAKEOVERS = _declare(
     "cqs_takeovers_total",
@@ -391,7 +385,7 @@ CACHE_MEMORY = _declare(
 CACHE_TROUBLE = _declare(
     "cqs_cache_servers_in_trouble",
     Kind.GAUGE,
-    "Redis servers that are unreachable, misconfigured or full, and not taken out; the store serves their queues.",
+    "Redis servers that are unreachable, misconfigured or full, and not taken out.",
 )
 
 WAITERS = _declare("cqs_waiting_receives", Kind.GAUGE, "Long polls waiting for messages.")
@@ -426,15 +420,13 @@ HIT_RATIO = _declare(
     "Share of received messages that the cache served in the last ten minutes; 1 = all.",
 )
 LOOP_LAG = _seconds(
-    "event_loop_lag", "Event loop lag: how late the event loop runs a timer.",
+    "event_loop_lag", "How late the event loop runs a timer.",
     bounds=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0),
 )  # fmt: skip
 WORKERS = _declare("cqs_workers", Kind.GAUGE, "Worker processes. A scrape omits those that do not respond within 3 s.")
-QUEUE_SERIES = _declare(
-    "cqs_queue_series", Kind.GAUGE, "Queues with series of their own; the others are counted under _other."
-)
+QUEUE_SERIES = _declare("cqs_queue_series", Kind.GAUGE, "Queues with series of their own.")
 NODES = _declare("cqs_nodes", Kind.GAUGE, "Live nodes of this data centre, by their heartbeats; each worker is a node.")
-LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader, which exports the cluster-wide metrics.")
+LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader.")
 BUILD_INFO = _declare(
     "cqs_build_info",
     Kind.GAUGE,
