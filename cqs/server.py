@@ -452,7 +452,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         await runs.begin()
         if journal is not None:
             journal.on_beat = WorkloadRecorder(engine, journal).record
-            engine.coherence.faults.attach(journal.node, journal.tell_faults)
+            engine.coherence.faults.attach(journal.node, journal.record_faults)
         reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
             await reloader.start()

@@ -169,7 +169,7 @@ def _server_alarms(context: RequestContext, problem: str) -> Iterator[Alarm]:
 
 
 def _missing_dead_letter_queues(context: RequestContext) -> Iterator[Alarm]:
-    for queue in context.console.engine.registry.bereft(context.account):
+    for queue in context.console.engine.registry.list_broken_redrives(context.account):
         text = f"{queue.name}: its dead-letter queue is gone, so failing messages are redelivered until they expire."
         yield Alarm(WARNING, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
 

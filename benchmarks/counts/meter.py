@@ -64,7 +64,7 @@ class Meter:
             (LoopConnection, "process_msg", self._take_frame),
             (Connection, "start", self._start),
             (Connection, "_send", self._send),
-            (Connection, "_is_news", self._hear),
+            (Connection, "_is_published", self._hear),
         ]
         with ExitStack() as stack:
             for owner, name, wrapper in wrappers:

@@ -181,7 +181,7 @@ class Registry:
         start = bisect_right(names, after)
         return [self._by_account[target.account][name] for name in names[start : start + limit]]
 
-    def bereft(self, account: str) -> list[Queue]:
+    def list_broken_redrives(self, account: str) -> list[Queue]:
         """Returns queues of the account whose dead-letter queue does not exist."""
         gone = [names for key, names in self._sources.items() if key.account == account and not self.has(key)]
         return [self._by_account[account][name] for names in gone for name in names]

@@ -87,7 +87,7 @@ class Journal:
     async def close(self) -> None:
         """Stops the recorder, once it has written everything reported and a closing line. Idempotent; never raises."""
         self._record_workload()
-        self.tell_nothing()
+        self.flush_empty_receives()
         await self.recorder.close()
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
@@ -116,7 +116,7 @@ class Journal:
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
         if self._empty_receives and now_ms - self._empty_since_ms >= NOTHING_MS:
-            self.tell_nothing()
+            self.flush_empty_receives()
         if not self._empty_receives:
             self._empty_since_ms = now_ms
         _, count, _ = self._empty_receives.get(queue.uid, (queue, 0, 0))
@@ -191,22 +191,22 @@ class Journal:
         """Records that the store holds no message of any queue from before that time."""
         self.oldest(_NO_QUEUE, oldest_ms)
 
-    def tell_runs(self, runs: Sequence[Run]) -> None:
+    def record_runs(self, runs: Sequence[Run]) -> None:
         """Writes what the store's record says of these runs."""
         if runs:
             self._put_alive(encode_runs(runs))
 
-    def tell_faults(self, faults: Sequence[Fault]) -> None:
+    def record_faults(self, faults: Sequence[Fault]) -> None:
         """Writes faults that this server has seen."""
         if faults:
-            self.tell_nothing()
+            self.flush_empty_receives()
             self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(faults=encode_faults(faults))])
 
     def _put_alive(self, runs: str = "") -> None:
-        self.tell_nothing()
+        self.flush_empty_receives()
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(0, self.run, runs)])
 
-    def tell_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
+    def record_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
         """Records that `size` messages came in one call. Their sends can't show that, since concurrent calls are
         joined."""
         if self._sample_every == 1:
@@ -214,10 +214,10 @@ class Journal:
                 EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size, batch_ids=all_ids)]
             )
 
-    def tell_definition(self, definition: Definition) -> None:
+    def record_definition(self, definition: Definition) -> None:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(definition=encode(definition).decode())])
 
-    def tell_calls(self, counts: Sequence[CallCounts]) -> None:
+    def record_calls(self, counts: Sequence[CallCounts]) -> None:
         self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(calls=encode(counts).decode())])
 
     def _record_consumers(self) -> None:
@@ -249,7 +249,7 @@ class Journal:
             self._record_workload()
             self._put_alive()
 
-    def tell_nothing(self) -> None:
+    def flush_empty_receives(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""
         for queue, count, last_ms in self._empty_receives.values():
             self.buffer.put(EventName.RECEIVED_NOTHING, queue, [(count, last_ms)])

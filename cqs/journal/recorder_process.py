@@ -97,7 +97,7 @@ class RecorderProcess:
             self._child = Child(
                 "cqs.journal.recording",
                 [self._rules.packed()],
-                heard=self._on_report,
+                on_frame=self._on_report,
                 ended=self._on_exit,
                 drained=self._flush,
             )

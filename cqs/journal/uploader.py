@@ -87,7 +87,7 @@ class Uploader:
             self._child = child = Child(
                 "cqs.journal.uploading",
                 [str(self._folder), self._url],
-                heard=lambda data: self._note(msgspec.json.decode(data, type=Backlog)),
+                on_frame=lambda data: self._note(msgspec.json.decode(data, type=Backlog)),
                 ended=ended.put_nowait,
             )
         except OSError as error:

@@ -193,7 +193,7 @@ class RunRecorder:
 
     def _write_runs(self, runs: list[Run]) -> None:
         if self._journal is not None:
-            self._journal.tell_runs([run for run in runs if run not in self._journaled])
+            self._journal.record_runs([run for run in runs if run not in self._journaled])
         self._journaled = set(runs)
 
 

@@ -34,9 +34,9 @@ class WorkloadRecorder:
         for queue in queues:
             if self._versions.get(queue.uid) != queue.version:
                 self._versions[queue.uid] = queue.version
-                self._journal.tell_definition(_define(queue))
+                self._journal.record_definition(_define(queue))
         if counts := [one for action in MESSAGE_ACTIONS if (one := self._count_new_calls(action))]:
-            self._journal.tell_calls(counts)
+            self._journal.record_calls(counts)
 
     def _count_new_calls(self, action: str) -> CallCounts | None:
         if (stats := self._calls.by_action.get(action)) is None:

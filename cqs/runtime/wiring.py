@@ -233,7 +233,7 @@ async def engine_of(
     journal: Journal | None,
     listeners: Sequence[EventListener] = (),
     tracing: Tracing | None = None,
-    fellows: WorkerRpc | None = None,
+    workers: WorkerRpc | None = None,
     accounts: Accounts | None = None,
     key_ring: KeyRing | None = None,
     sealing: Sealing | None = None,
@@ -271,12 +271,12 @@ async def engine_of(
         metrics=metrics,
         cluster=cluster,
         scans=backend.build_scans(),
-        workers=fellows or SingleWorker(),
+        workers=workers or SingleWorker(),
         change_log=ChangeLog(folder, clock, table=backend.find_changes()),
         accounts=accounts,
         key_ring=key_ring or KeyRing(),
         tuning=tuning,
-        on_batch=journal.tell_batch if journal else None,
+        on_batch=journal.record_batch if journal else None,
         consumers=journal.consumers if journal else None,
     )
 

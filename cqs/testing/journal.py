@@ -29,6 +29,6 @@ class JournalHere(Journal):
 
     def finish(self) -> None:
         """Writes what was reported, and the closing line. Idempotent."""
-        self.tell_nothing()
+        self.flush_empty_receives()
         self.flush()
         self.writing.close()

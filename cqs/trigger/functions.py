@@ -86,7 +86,7 @@ class _Process:
         output = os.dup(1)
         try:
             self._child = Child(
-                "cqs.trigger.child", [str(output)], heard=self._inbox.put_nowait, ended=self._end, pass_fds=[output]
+                "cqs.trigger.child", [str(output)], on_frame=self._inbox.put_nowait, ended=self._end, pass_fds=[output]
             )
         finally:
             os.close(output)

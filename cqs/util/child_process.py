@@ -48,14 +48,14 @@ class Child:
         module: str,
         arguments: Sequence[str],
         *,
-        heard: Callable[[bytes], None],
+        on_frame: Callable[[bytes], None],
         ended: Callable[[int], None],
         drained: Callable[[], None] = lambda: None,
         pass_fds: Sequence[int] = (),
     ) -> None:
-        """Starts it. `heard` is called with the data of each received frame; `ended` once with the exit code, unless it
-        was closed; `drained` when a frame that had to wait has been written completely. Raises OSError."""
-        self._heard = heard
+        """Starts it. `on_frame` is called with the data of each received frame; `ended` once with the exit code, unless
+        it was closed; `drained` when a frame that had to wait has been written completely. Raises OSError."""
+        self._on_frame = on_frame
         self._ended = ended
         self._drained = drained
         self._in = bytearray()
@@ -157,7 +157,7 @@ class Child:
             return
         self._in += data
         for frame in take_frames(self._in):
-            self._heard(frame)
+            self._on_frame(frame)
 
     def _close_socket(self) -> None:
         self._loop.remove_reader(self._link.fileno())

@@ -32,16 +32,16 @@ def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def worker(folder: Path, number: int) -> AsyncIterator[Measured]:
     """One worker. (Here each has its own queues with the same names; those of a real node share them.)"""
-    fellows = SocketRpc(folder, number)
+    workers = SocketRpc(folder, number)
     bench = await measured_bench()
-    bench = replace(bench, engine=replace(bench.engine, workers=fellows))
+    bench = replace(bench, engine=replace(bench.engine, workers=workers))
     world = await make_world(bench=bench, waits=True)
     mounts = build_metrics_apps(bench.engine, Origins())
-    await fellows.start()
+    await workers.start()
     await drain.join(bench.engine)
     async with world.listening(mounts=mounts) as door:
         yield Measured(world, door)
-    fellows.close()
+    workers.close()
 
 
 @pytest.fixture

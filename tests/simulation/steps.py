@@ -114,7 +114,7 @@ STEPS = {
     "dirty marks": Step(_MARKS + "DirtyMarks._cover", answers(), (UNREACHED,)),
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
     "check of a suspect cache": Step(
-        "coherence.recovery.suspect_cache.SuspectCache._read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)
+        "coherence.recovery.suspect_cache.SuspectCache._read_store", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)
     ),
     "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
     "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), plan=SLOW_FILLS),

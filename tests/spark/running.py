@@ -42,7 +42,7 @@ class Running(Golden):
         journal.run, self.recorded[name] = name, Run(id=name, node=name, began_ms=self.clock.now_ms())
         self.journals.append(journal)
         for one in self.journals:
-            one.tell_runs(list(self.recorded.values()))
+            one.record_runs(list(self.recorded.values()))
 
     def crash(self, successor):
         """The last node dies with its open file. Returns a function that finds this file after all."""

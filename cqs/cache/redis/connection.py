@@ -190,7 +190,7 @@ class Connection:
         self._reader.feed(data)
         try:
             while (reply := self._reader.gets()) is not False:
-                if type(reply) is hiredis.PushNotification and self._is_news(reply):
+                if type(reply) is hiredis.PushNotification and self._is_published(reply):
                     continue
                 if not self._pending:
                     return self.give_up(unasked(reply), is_refused=True)
@@ -198,7 +198,7 @@ class Connection:
         except (hiredis.ProtocolError, IndexError) as error:
             self.give_up(f"sent an invalid reply: {error}", is_refused=True)
 
-    def _is_news(self, push: list[bytes]) -> bool:
+    def _is_published(self, push: list[bytes]) -> bool:
         """Passes on pub/sub messages. Any other push confirms a subscription and is treated as its reply."""
         if push[0] != b"message" or self._on_push is None:
             return False

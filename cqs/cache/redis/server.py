@@ -67,7 +67,7 @@ class RedisServer:
     def __init__(
         self,
         address: Address,
-        gate: Breaker,
+        breaker: Breaker,
         rng: random.Random,
         budget_bytes: int,
         timeout_s: float = 1.0,
@@ -85,7 +85,7 @@ class RedisServer:
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""
-        self._breaker = gate
+        self._breaker = breaker
         self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = self._memory_max = self._new_entries = 0
@@ -123,7 +123,7 @@ class RedisServer:
         await self.link.start()
         self._loops = [
             asyncio.create_task(self._tick(), name=f"tick for {self.address}"),
-            asyncio.create_task(self._look_after(), name=f"look after {self.address}"),
+            asyncio.create_task(self._monitor(), name=f"look after {self.address}"),
         ]
 
     async def close(self) -> None:
@@ -135,17 +135,17 @@ class RedisServer:
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
         if self._guest_index:
             keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
-        gate = self._breaker
+        breaker = self._breaker
         if self.required and self._is_elsewhere:
             raise CacheUnavailable(f"Redis {self.address}: {_ELSEWHERE}")
-        if not gate.may_call(_now_ms()):
+        if not breaker.may_call(_now_ms()):
             raise CacheUnavailable(
                 f"Redis {self.address} failed a moment ago, so calls to it are paused: {self.link.reason}"
             )
         try:
             reply = await self.link.run(script, keys, arguments)
         except Refused as error:
-            gate.succeeded()
+            breaker.succeeded()
             if not isinstance(error, NoRoom):
                 self._proven = ""
                 await self._discard_shard(keys)
@@ -155,12 +155,12 @@ class RedisServer:
             raise
         except CacheUnavailable:
             self._proven = ""
-            gate.failed(_now_ms())
+            breaker.failed(_now_ms())
             raise
         except BaseException:
-            gate.abandoned()
+            breaker.abandoned()
             raise
-        gate.succeeded()
+        breaker.succeeded()
         return reply
 
     async def _discard_shard(self, keys: Sequence[bytes]) -> None:
@@ -224,7 +224,7 @@ class RedisServer:
             self._losses = self.link.losses
             self._breaker.failed(_now_ms())
 
-    async def _look_after(self) -> None:
+    async def _monitor(self) -> None:
         """Runs forever: checks whether the server is still fit, and how full it is. A check also serves as the
         breaker's probe, for a server that gets no calls."""
         while True:

@@ -39,41 +39,41 @@ class RedisWakeups:
         self._scripts = scripts
         self._holds = holds
         self._ping_s = ping_s
-        self._ear = Subscriber(address, rng, scripts.node, self._on_message)
+        self._subscriber = Subscriber(address, rng, scripts.node, self._on_message)
         self._sleepers: ShardWaiters | None = None
         self._calls: set[asyncio.Future[Reply]] = set()
         self._watch: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Subscribes; keeps retrying if the server can't be reached."""
-        await self._ear.link.start()
-        self._watch = asyncio.create_task(self._ear.watch(self._ping_s, self._wake_first))
+        await self._subscriber.link.start()
+        self._watch = asyncio.create_task(self._subscriber.watch(self._ping_s, self._wake_first))
 
     async def close(self) -> None:
         """Ends the subscription. Idempotent."""
         if self._watch is not None:
             self._watch.cancel()
             await asyncio.gather(self._watch, *self._calls, return_exceptions=True)
-        await self._ear.link.close()
+        await self._subscriber.link.close()
 
     def attach(self, sleepers: ShardWaiters) -> None:
         self._sleepers = sleepers
         self._scripts.reserve = sleepers.reserve
 
     def is_subscribed(self, shard: Shard) -> bool:
-        return self._ear.link.is_connected
+        return self._subscriber.link.is_connected
 
     @property
     def refusal(self) -> str:
         """Why the server refuses this node's subscription, in words; "" = it does not."""
-        return f"{NO_PUB_SUB}: {self._ear.link.reason}" if self._ear.link.is_refused else ""
+        return f"{NO_PUB_SUB}: {self._subscriber.link.reason}" if self._subscriber.link.is_refused else ""
 
     def forward(self, shard: Shard, count: int) -> None:
         self._start(self._send_wakeups(shard, count))
 
     def end(self, shard: Shard, queue_uid: int) -> None:
         with contextlib.suppress(CacheUnavailable):
-            self._start(self._ear.link.call(b"PUBLISH", keys.NEWS, b"ended %d" % queue_uid))
+            self._start(self._subscriber.link.call(b"PUBLISH", keys.NEWS, b"ended %d" % queue_uid))
 
     async def _send_wakeups(self, shard: Shard, count: int) -> Reply:
         """Passes wake-ups on to other nodes. States whether any receive sleeps here at the moment of sending: one that

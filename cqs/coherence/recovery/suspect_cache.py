@@ -57,7 +57,7 @@ class SuspectCache:
             if may_be_purged and not await self.registry_sync.is_current(queue):
                 return []
             own = [leases[one.address] for one in taken if one.address in leases]
-            gone, stored = await self._read_truth(queue, taken) if is_suspect or own else (set[int](), {})
+            gone, stored = await self._read_store(queue, taken) if is_suspect or own else (set[int](), {})
             leases = self._forget_ended(queue, own, stored, now_ms) if own else leases
             superseded = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
@@ -88,7 +88,7 @@ class SuspectCache:
                 adopted.append((one.receive_number, self._to_entry(queue, one, lease)))
         await self.copies.adopt(queue, adopted)
 
-    async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
+    async def _read_store(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
         """Returns the addresses that the store does not have, and the leases that it has."""
         addresses = [one.address for one in taken]
         stored = await self.store.filter_stored(queue, addresses)

@@ -81,7 +81,7 @@ class _Process:
             self._child = Child(
                 "cqs.consumer.child",
                 [str(lifeline), str(output), options.directory, options.target, options.endpoint or ""],
-                heard=self._inbox.put_nowait,
+                on_frame=self._inbox.put_nowait,
                 ended=self._note_end,
                 pass_fds=(lifeline, output),
             )

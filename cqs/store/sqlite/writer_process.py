@@ -105,7 +105,7 @@ class WriterProcess:
             self._child = Child(
                 "cqs.store.sqlite.writing",
                 [str(self._file)],
-                heard=self._replied,
+                on_frame=self._replied,
                 ended=self._died,
                 pass_fds=(self._lock,),
             )

@@ -167,7 +167,7 @@ async def play(store: CassandraStore, seeds) -> Counter[str]:
     faults: Counter[str] = Counter()
     with (
         patch.object(window, "POLL_S_MAX", 0),
-        patch.object(batcher._Round, "stand_back_s", property(lambda _: 0, lambda *_: None), create=True),
+        patch.object(batcher._Round, "backoff_s", property(lambda _: 0, lambda *_: None), create=True),
     ):
         for seed in seeds:
             race = Race(store.session, seed)

@@ -44,7 +44,7 @@ def publishes(process: RedisProcess) -> int:
 
 async def hear_all(node: Bench, queue: Queue) -> None:
     """Waits for what was published so far: the news of a new queue's fill makes receives look again."""
-    await node.server_of(queue).wakeups._ear.link.call(b"PING")
+    await node.server_of(queue).wakeups._subscriber.link.call(b"PING")
 
 
 async def until_unregistered(process: RedisProcess, queue: Queue, node: Bench) -> None:

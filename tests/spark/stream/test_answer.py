@@ -47,7 +47,7 @@ def test_open_messages_a_crash_and_explained_duplicates_spoil_nothing_until_a_lo
     servers.receive(orders, held, *early)
     now_ms = servers.clock.now_ms()
     fault = Fault(kind=CACHE_LOST, subject="redis-1", from_ms=now_ms, until_ms=now_ms, shards=(orders.uid,))
-    servers.node.tell_faults([fault])
+    servers.node.record_faults([fault])
     servers.consume(orders, *early)
     servers.wait(150)
     servers.crash("api-3")
@@ -305,7 +305,7 @@ def test_journal_without_its_first_files_is_proven_at_any_url(servers, mounted):
     servers.wait(30)
     servers.consume(orders, old, *servers.send(orders, 2))
     servers.hidden_short(orders, *servers.send(orders, 1))
-    servers.node.tell_faults([Fault(kind=CACHE_LOST, from_ms=1, until_ms=servers.clock.now_ms(), shards=None)])
+    servers.node.record_faults([Fault(kind=CACHE_LOST, from_ms=1, until_ms=servers.clock.now_ms(), shards=None)])
     servers.wait(120)
     servers.url = f"{mounted}/archive"
 

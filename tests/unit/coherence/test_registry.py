@@ -152,15 +152,15 @@ def test_queues_without_their_dead_letter_queue_are_known() -> None:
     registry = Registry()
     for one in (queue("orders", 1, dead="dead"), queue("bills", 2, dead="dead"), queue("mail", 3), queue("a", 4)):
         registry.put(one)
-    assert names(registry.bereft(ACCOUNT)) == ["bills", "orders"]
+    assert names(registry.list_broken_redrives(ACCOUNT)) == ["bills", "orders"]
 
     registry.put(queue("dead", 5))
-    assert registry.bereft(ACCOUNT) == []
+    assert registry.list_broken_redrives(ACCOUNT) == []
 
     registry.discard(queue("dead", 5))
     registry.discard(queue("orders", 1))
-    assert names(registry.bereft(ACCOUNT)) == ["bills"]
-    assert registry.bereft("111111111111") == []
+    assert names(registry.list_broken_redrives(ACCOUNT)) == ["bills"]
+    assert registry.list_broken_redrives("111111111111") == []
 
 
 async def test_no_queue_gets_the_uid_of_another_one_or_of_one_that_was_just_deleted() -> None:

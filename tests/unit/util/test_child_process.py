@@ -60,7 +60,7 @@ async def _read_all(child: Child, hearing: Hearing) -> list[bytes]:
 
 async def test_frames_behind_one_that_waits_arrive_whole_and_in_order(hearing: Hearing) -> None:
     drained: list[bool] = []
-    child = Child("any", [], heard=print, ended=print, drained=lambda: drained.append(True))
+    child = Child("any", [], on_frame=print, ended=print, drained=lambda: drained.append(True))
     sent = [b"a" * BIG, b"", b"b" * 100, b"c" * BIG]
 
     for data in sent:
@@ -73,7 +73,7 @@ async def test_frames_behind_one_that_waits_arrive_whole_and_in_order(hearing: H
 
 async def test_the_rest_of_a_frame_needs_no_memory_to_wait(hearing: Hearing) -> None:
     """Without the memory for it, the next frame was taken for the rest of this one: the store hung for ever."""
-    child = Child("any", [], heard=print, ended=print)
+    child = Child("any", [], on_frame=print, ended=print)
     data = b"a" * BIG
     tracemalloc.start()
 

@@ -84,8 +84,8 @@ class ClaimBatcher:
                 for call in batch:
                     if not call.answer.done():
                         call.answer.set_exception(error)
-            if one.stand_back_s:
-                await asyncio.sleep(one.stand_back_s)
+            if one.backoff_s:
+                await asyncio.sleep(one.backoff_s)
         del self._waiting[key]
         while len(self._last) > SEQUENCES_KEPT:
             del self._last[next(iter(self._last))]
@@ -113,7 +113,7 @@ class _Round:
         self._confirmed: set[int] = set()
         self._old: dict[Id, Found] = {}
         """Claims to be taken over."""
-        self.stand_back_s = 0.0
+        self.backoff_s = 0.0
         """How long to let other nodes go first."""
 
     async def run(self) -> None:
@@ -139,7 +139,7 @@ class _Round:
                 await self._look(plan)
                 continue
             if is_applied:
-                self.stand_back_s = (now_s() - began_s) / (refused + 1) if refused else 0.0
+                self.backoff_s = (now_s() - began_s) / (refused + 1) if refused else 0.0
                 self._answer(plan)
                 return
             refused += 1

@@ -79,7 +79,7 @@ class Session(ClusterConnection):
         self._now_s = now_s
         self._request_s = options.request_ms / 1_000
         self._hedge_s = min(HEDGE_S, self._request_s / 6)
-        self._silence = Breaker(options.place, self._probe, now_s)
+        self._breaker = Breaker(options.place, self._probe, now_s)
         self._refusals = Refusals(now_s)
         self._ring_clock = RingClock(self._ask_time, self._excluded, now_s)
         self._probes = count()
@@ -141,7 +141,7 @@ class Session(ClusterConnection):
         detector, self._detector = self._detector, None
         if detector is not None:
             await detector.close()
-        await self._silence.close()
+        await self._breaker.close()
         await super().close()
         for waiter in list(self._waiting):
             settle(waiter, StoreUnavailable(CLOSED))
@@ -210,7 +210,7 @@ class Session(ClusterConnection):
         if self._direct_writer is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
             attempt = await self._direct_writer.write(writes, profile, self._hedge_s)
         if attempt is Attempt.DONE:
-            self._silence.answered()
+            self._breaker.answered()
             return
         make = partial(self._build_write, writes)
         await self._call(
@@ -247,7 +247,7 @@ class Session(ClusterConnection):
         many requests are outstanding, except for vital ones."""
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
-            self._silence.check()
+            self._breaker.check()
         if self._count_waiting() >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
         if self._detector is not None:
@@ -309,12 +309,12 @@ class Session(ClusterConnection):
                     raise
                 left_s = self._left_s(began_s, since_s)
                 if not tries_left or left_s < RETRY_S_MIN:
-                    self._silence.unanswered(began_s, self._request_s * (0.5 if self.is_half_down else 1.5))
+                    self._breaker.unanswered(began_s, self._request_s * (0.5 if self.is_half_down else 1.5))
                     raise
                 was_sent = isinstance(error, OutcomeUnknown)
                 continue
             if is_of_quorum:
-                self._silence.answered()
+                self._breaker.answered()
             return answer
         raise AssertionError
 
@@ -329,7 +329,7 @@ class Session(ClusterConnection):
         await self._once(
             self._bound(statements.PROBE, values), Kind.READ, PLAIN, PROBE_S_MAX, statement=statements.PROBE
         )
-        self._silence.answered()
+        self._breaker.answered()
 
     async def _once(
         self,

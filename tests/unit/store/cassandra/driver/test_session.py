@@ -166,7 +166,7 @@ async def test_one_unanswered_call_among_others_that_are_answered_is_no_silence(
     nodes.now_s += REQUEST_S
     await session.write(WRITE)
 
-    session._silence.unanswered(began_s, REQUEST_S / 2)
+    session._breaker.unanswered(began_s, REQUEST_S / 2)
 
     await session.write(WRITE)
 
@@ -191,5 +191,5 @@ async def test_a_session_that_is_closed_sends_no_more_probes() -> None:
 
     await session.close()
 
-    assert session._silence._probing is not None
-    assert session._silence._probing.done()
+    assert session._breaker._probing is not None
+    assert session._breaker._probing.done()
