@@ -1,8 +1,8 @@
 """The byte budget for message contents in the memory cache. Messages beyond the budget are cached without their
 content, which the store has. Nothing is evicted: the oldest messages keep theirs, because they are taken first.
 
-A shard leaves a third of what the others have left. Otherwise one queue that nobody reads, a dead-letter queue for
-example, would take it all, and every other queue be read from the store."""
+One shard may use only two thirds of the bytes that other shards do not hold. Otherwise a queue that nobody reads, such
+as a dead-letter queue, would take the whole budget, and all other queues would be read from the store."""
 
 from __future__ import annotations
 
@@ -34,5 +34,5 @@ class BodyBudget:
     free_bytes: int
 
     def reserve_bytes(self, held_bytes: int) -> int:
-        """Returns the bytes left to other shards: one that holds `held_bytes` adds no contents while less is free."""
+        """Returns how many bytes a shard that holds `held_bytes` must leave free for other shards."""
         return (held_bytes + self.free_bytes) // 3

@@ -1,4 +1,9 @@
-"""The contract of the hot state: the ready, delayed and in-flight messages of a queue shard.
+"""The contract of the cache, which tracks the ready, delayed and in-flight messages of each shard (part of a queue).
+
+A message is named by its address, a time-ordered id. A take chooses ready messages for a receive, and hides each under
+a lease until its visibility timeout ends. A fill loads a shard from the store, and is identified by a random epoch. A
+shard is partial if the cache holds only its first messages, the window. The rest is its overflow, from which a top-up
+loads more. In a pool, a zone is a message group, and its tenant is the group id up to the first `/`.
 
 `cqs.cache.memory.cache` is the readable specification and the embedded backend; the Redis scripts are tested against
 it. Every backend passes the suite in `tests/contract/cache`.
@@ -10,12 +15,13 @@ Every call raises `CacheUnavailable`, never a driver's error, when the cache can
 answer.
 
 Order. A standard shard is almost first-in first-out: `put` appends; a message that returns (timeout, visibility 0,
-released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages
-join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
-each group in sequence number order and delivers only a group's ready messages that precede its first one in flight: as
-many of one group as it can, then of the next; a group that has had its turn goes to the end, and groups whose
-messages return in one step do so in the order of these. A pool is a standard shard that serves its tenants
-and their zones in turns (`cqs.cache.memory.pointers`), and a zone's messages by priority, vesting time and address.
+released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages join
+the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps each
+group in sequence number order, and delivers only the ready messages that precede the group's first message in flight.
+It delivers as many of one group as it can, then of the next. A group that has had its turn goes to the end. Groups
+whose messages return in one step go there in the order of those messages. A pool is a standard shard that serves its
+tenants and their zones in turns (`cqs.cache.memory.pointers`), and a zone's messages by priority, vesting time (when
+they became ready) and address.
 """
 
 from __future__ import annotations
@@ -46,9 +52,9 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     groups_in_flight: int = 0
     noisy_groups: int = 0
     ready_tenants: int = 0
-    """Of a pool: the tenants that wait for their turn."""
+    """How many of a pool's tenants wait for their turn."""
     ready_zones: int = 0
-    """Of a pool: the zones that have a ready message and are below their own limit."""
+    """How many of a pool's zones have a ready message and are below their own limit."""
 
 
 class State(StrEnum):
@@ -94,6 +100,7 @@ class Page(msgspec.Struct, frozen=True):
 
 
 RECEIVES_BEFORE_BACK = 3
+"""A standard message that was received this often returns to the back of its shard, not to the front."""
 
 
 class Residency(StrEnum):
@@ -109,7 +116,7 @@ class ShardState(msgspec.Struct, frozen=True):
 
     residency: Residency
     epoch: int
-    """Random, new for each fill; 0 when absent. A fill page with another epoch is refused."""
+    """The random id of the fill, or 0 if the shard is absent. A fill page with another epoch is refused."""
 
 
 class Ticket(msgspec.Struct, frozen=True, gc=False):
@@ -137,7 +144,7 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The receive is long polling: if nothing is taken, its node is notified of messages that become ready from then on
     (`cqs.cache.wakeups`)."""
     pool_version: int = 0
-    """Of the pool's settings, as the caller knows them; 0 = the queue is no pool."""
+    """The version of the pool's settings that the caller knows, or 0 if the queue is no pool."""
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -190,6 +197,7 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
 
 
 REVEALED_MAX = 100
+"""The most due messages that one take of a FIFO shard makes ready."""
 DEAD_LEASE_MS = 30_000
 DEAD_BATCH_MAX = 100
 
@@ -218,8 +226,9 @@ class Revealed(msgspec.Struct, frozen=True):
 
 
 class KeyClaim(msgspec.Struct, frozen=True):
-    """Asks for the key that `sequence` stands for (`cqs.pool`) in a pool's zone. The message at `address` wants the
-    key, and takes it away from the one at `replaced`. An address of 0 means no message."""
+    """Asks for a message key, which only one message of a pool's zone may hold. `sequence` contains the key's digest
+    (`cqs.pool`). The message at `address` wants the key, and takes it away from the one at `replaced`. An address of 0
+    means no message."""
 
     zone: str | None
     sequence: int
@@ -228,8 +237,9 @@ class KeyClaim(msgspec.Struct, frozen=True):
 
 
 class Backlog(msgspec.Struct, frozen=True):
-    """Counts the messages of a pool's tenant or zone. `oldest_ms` is the earliest vesting time of a ready one; for a
-    tenant, in its first zone by name and the SAMPLED_ZONES_MAX that have waited longest for their turn."""
+    """Counts the messages of a pool's tenant or zone. `oldest_ms` is the earliest vesting time of a ready message. For
+    a tenant it is sampled from the first zone by name, and from the SAMPLED_ZONES_MAX zones that have waited longest
+    for their turn."""
 
     name: str
     ready: int = 0
@@ -263,10 +273,11 @@ class ShardSummary(msgspec.Struct, frozen=True):
     state: ShardState
     counts: Counts
     stranded: int = 0
-    """So many ready messages at least can't be delivered, since they are missing in the shard's ready queue; always 0,
-    as far as anybody knows."""
+    """A lower bound on the ready messages that can't be delivered, because the shard's ready queue lacks them. No known
+    case makes it more than 0."""
     window: Window | None = None
-    """None = the shard is not partial. Once it is ready, `counts` include its overflow."""
+    """The window of a partial shard, or None for a whole shard. Once a partial shard is ready, `counts` include its
+    overflow."""
 
     @property
     def is_counted(self) -> bool:
@@ -323,8 +334,8 @@ class QueueCache(Protocol):
         message) or on one with another `epoch` (None = any), where it returns ABSENT.
 
         Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
-        wait there (`cqs.cache.memory.overflow`). With 0 only the last holds, and they are not counted.
-        The window is larger by `Window.grouped`."""
+        wait there (`cqs.cache.memory.overflow`). If `window` is 0, they go there only behind older messages, and are
+        not counted. The window is larger by `Window.grouped`."""
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Puts up to `count_max` ready messages in flight and returns them; counts and numbers each receive. With
@@ -425,9 +436,11 @@ class QueueCache(Protocol):
         the shard is not a ready, whole pool."""
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
-        """Makes a message of a pool delayed until then. With a current lease: that ends, the time of the first receive
-        is cleared, and the receive is taken off the count unless `is_counted`. With receive number 0: a message that is
-        not in flight, for at least as long as it was. Else STALE; GONE also if the shard is no pool."""
+        """Delays a message of a pool until `until_ms`.
+
+        If the ticket is a current lease, the lease ends and the time of the first receive is cleared. The receive is
+        taken off the count unless `is_counted`. A ticket with receive number 0 delays a message that is not in flight,
+        and never shortens a delay. Any other ticket is STALE. Returns GONE also if the shard is no pool."""
 
     async def list_backlogs(
         self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
@@ -445,7 +458,7 @@ class QueueCache(Protocol):
 CONTENT_BYTES_MAX = 16_384
 """Larger messages stay out of Redis, so that the number of messages also bounds a script's bytes."""
 Sight = ShardSummary
-"""The name under which it was released."""
+"""The released name of `ShardSummary`."""
 AGE_SAMPLE = 64
 """About how many of a shard's messages a count looks at for the oldest."""
 REOFFERED_MAX = 2_000

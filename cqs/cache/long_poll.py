@@ -1,5 +1,5 @@
 """Lets receives wait for messages (long polling), and wakes them. The rule that prevents lost wake-ups: register FIRST,
-then look, then sleep.
+then look, then sleep. A look is one attempt to take messages from the cache.
 
     receiver                     sender                     without the rule
     ────────                     ──────                     ────────────────
@@ -62,7 +62,8 @@ class Waiter:
         self.shard: int | None = None
         """The number of the shard that its last wake-up was for; None = any."""
         self.on_interrupt: Callable[[Waiter], None] | None = None
-        """Set it to wait without `wait`. It is called once, in the middle of whatever ends the wait."""
+        """A callback that a receive can set instead of awaiting `wait`. It is called once, in the middle of whatever
+        ends the wait."""
 
     @property
     def is_idle(self) -> bool:
@@ -117,7 +118,7 @@ class _QueueWaiters:
         self.reserving: list[int] = []
         """The shard of each reservation."""
         self.passed_on: dict[int | None, int] = {}
-        """By shard."""
+        """How many wake-ups, by shard, were passed to other nodes because this node's waiters were reserved."""
 
     @property
     def spare(self) -> int:
@@ -170,7 +171,7 @@ class Waiters:
     """Keeps this node's waiting receives by queue uid, and wakes them in the order in which they fell asleep."""
 
     def __init__(self, account_max: int | None = None) -> None:
-        """`account_max`: how many receives of one account may wait at the same time."""
+        """Starts with no waiters. `account_max` limits how many receives of one account may wait at the same time."""
         self._queues: dict[int, _QueueWaiters] = {}
         self._watches: defaultdict[int, _Watch] = defaultdict(_Watch)
         self._by_account: Counter[str] = Counter()

@@ -1,9 +1,13 @@
-"""What a cache knows of a shard's overflow: the messages that are only in the store, since its window was full.
+"""Describes the part of a deep shard that is not in the cache.
+
+The cache holds only the shard's first messages, its window. The others, the overflow, are only in the store. Positions
+are addresses, the time-ordered ids of messages.
 
     addresses ─►   ████████░██░░█████████████│················································
                    window    ▲ deferred      start                                 new sends ▲
 
-A shard with an overflow is partial, any other is whole. `cqs.coherence.loading.top_up` moves messages into the window.
+A shard with an overflow is partial, any other is whole. A top-up (`cqs.coherence.loading.top_up`) moves messages into
+the window.
 """
 
 from __future__ import annotations
@@ -13,9 +17,9 @@ import msgspec
 from cqs import ids
 
 CHECK_MS = 1_000
-"""How often `reveal` reports a partial shard."""
+"""How often the cache reports a partial shard, so that a node checks whether to top it up."""
 LOW_WATER = 1_000
-"""A take reports a partial shard that has fewer ready messages."""
+"""With fewer ready messages than this, a partial shard tells receives that it needs a top-up."""
 TOP_UP_LEASE_MS = 3_000
 """After its last page, a top-up keeps others from beginning for so long."""
 PENDING_MAX = 1_000
@@ -34,8 +38,9 @@ class Deferred(msgspec.Struct, frozen=True, kw_only=True):
     due_ms: int = 0
     """When the first of them may be deliverable."""
     hidden: int = 0
+    """How many of the messages were delayed or in flight."""
     blocked: int = 0
-    """How many were delayed or in flight, and how many belonged to a tenant that could not be served."""
+    """How many of the messages belonged to a tenant that could not be served."""
 
 
 class Notes(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,4 +1,6 @@
-"""How both caches name a pool's tenants and zones, so that each is one range of a sorted set:
+"""Encodes the names of a pool's tenants and zones as paths: byte prefixes that make each one range of a sorted set.
+
+A zone is a message group, and its tenant is the group id up to the first `/`. Memory and Redis use the same paths:
 
     tenant acme          acme \\0
     zone acme            acme \\0 \\0
@@ -12,7 +14,7 @@ from __future__ import annotations
 from cqs.pool import Selection, unpack_digest
 
 END = b"\xff"
-"""Appended to a path, it is above everything under that path."""
+"""A byte that, appended to a path, sorts above every item under that path."""
 _NOTHING = b"\x7f"
 
 
@@ -31,7 +33,7 @@ def encode_key(zone: str | None, sequence: int) -> bytes:
 
 
 def encode_selection(selection: Selection) -> bytes:
-    """Returns what the paths of the selected zones, and of no others, begin with."""
+    """Returns the prefix that matches exactly the paths of the selected zones."""
     starts = [selection.prefix.replace("/", "\0/", 1).encode()]
     if selection.tenant is not None:
         starts.append(encode_tenant(selection.tenant))

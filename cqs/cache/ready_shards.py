@@ -17,14 +17,14 @@ class _Turns:
 
     def __init__(self) -> None:
         self.numbers: dict[int, None] = {}
-        """In the order of their turns."""
+        """The numbers of the shards that probably have messages, in the order of their turns."""
         self.picks = self.refreshes = 0
         self.empty_s = -math.inf
 
 
 class ReadyShards:
-    """Remembers which shards of a queue probably have messages, and gives them to receives in turn. Only queues with a
-    layout have an entry."""
+    """Remembers which shards of a queue probably have messages, and gives them to receives in turn. Only sharded queues
+    (those with a layout) have an entry."""
 
     def __init__(self) -> None:
         self._queues: dict[int, _Turns] = {}

@@ -1,5 +1,5 @@
-"""The cache and the wake-ups of several servers: each call goes to its shard's place (`cqs.cache.router`). A server
-that can't be reached fails the calls on its own shards, and no others."""
+"""Makes several Redis servers look like one cache: each call goes to the server of its shard (`cqs.cache.router`). A
+server that can't be reached fails the calls on its own shards, and no others."""
 
 from __future__ import annotations
 
@@ -181,8 +181,8 @@ class RoutedCache:
         return [shard for part in parts for shard in part]
 
     async def _find_vesting(self, server: CacheServer, limit: int) -> list[Shard]:
-        """Returns the server's shards that have work now. Drops what is left of earlier terms, which would be due again
-        and again."""
+        """Returns the server's shards that have work now. Drops the copies that moved shards have left behind, which
+        would be due again and again."""
         shards = []
         for found in await server.cache.vesting(limit):
             shard = Shard(found.storage_id, found.is_fifo, found.number)
@@ -214,7 +214,7 @@ class RoutedCache:
         return by_server
 
     def _list_serving(self) -> list[CacheServer]:
-        """Returns the servers that are in. Raises CacheUnavailable."""
+        """Returns the servers that are in use. Raises CacheUnavailable."""
         if self._router.refusal:
             raise CacheUnavailable(f"Redis: {self._router.refusal}")
         servers = self._router.servers

@@ -1,6 +1,7 @@
 """One node's connections to the cache servers of a list, and the place of each shard among them.
 
-The router follows what it is told (`cqs.cluster.server_lists`). It refuses a shard
+The cluster gives the router each new list (`cqs.cluster.server_lists`), in which a server is in use ("in") or out of
+use ("out"). It also renews the router's lease, the time for which the list may be trusted. The router refuses a shard
 
     that is moving                   until every node has given up its former place: `settle`
     while its lease has run out      other nodes may have taken this one for dead, and moved the shard: `renew`
@@ -32,7 +33,8 @@ _OUT = "is out: its queues are served by the other servers"
 
 
 class Place(NamedTuple):
-    """Says on which server a shard lives. `shard` includes the term, as that server's keys do."""
+    """Says on which server a shard lives. `shard` includes the term, a number in its Redis keys that changes with each
+    move."""
 
     server: CacheServer
     shard: Shard
@@ -60,7 +62,7 @@ class Router:
         self._starting: set[asyncio.Task[None]] = set()
         self._closing: set[asyncio.Task[None]] = set()
         self._connected = {server.name: self._connect(server) for server in configured.servers}
-        """Also has removed servers, until their calls have ended."""
+        """The connections by server name. Removed servers stay until their calls have ended."""
 
     @property
     def servers(self) -> dict[str, CacheServer]:

@@ -1,4 +1,5 @@
-"""Wakes receives that are long polling, on whichever node they wait. The companion of `QueueCache`.
+"""Wakes receives that are long polling, on whichever node they wait. The companion of `QueueCache`. A take is the
+cache's step of a receive, and a put its step of a send.
 
     receive (node B)                 cache                         send (node A)
     ────────────────                 ─────                         ─────────────

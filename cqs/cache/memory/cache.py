@@ -65,7 +65,8 @@ class MemoryCache:
         self._kept_pops = KeptPops(clock)
         self._number_min = 0
         self.capacity: int | None = None
-        """As `Window.capacity`; for standing in for a server that is short of memory."""
+        """How many ready messages, and how many hidden ones, a shard should hold; None for no limit. Setting it
+        imitates a Redis server that is short of memory."""
 
     async def state(self, shard: Shard) -> ShardState:
         held = self._shards.get(shard)

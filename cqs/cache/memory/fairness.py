@@ -1,7 +1,7 @@
-"""Fair queues: the load of a standard shard's tenants, and the parked messages of the noisy ones.
+"""Implements SQS's fair queues: parks (sets aside) the messages of noisy tenants, so that other tenants go first.
 
-Only a shard that has seen a message group has this. A tenant's load is forgotten once it has no message ready or in
-flight and its recent processing time is trivial, so a million groups of one message each leave nothing behind.
+Only a shard that has seen a message group keeps this state. A tenant's load is forgotten once it has no message ready
+or in flight and its recent processing time is trivial, so a million groups of one message each leave nothing behind.
 
 A tenant is a message group of a standard queue. It is noisy while it has messages waiting, however old, and
 
@@ -157,6 +157,7 @@ class Tenants:
         return True
 
     def started(self, entry: Entry, now_ms: int) -> None:
+        """Records that the message is now in flight."""
         self._now_ms = now_ms
         self._total.change(1, now_ms)
         if entry.group is not None:
@@ -165,6 +166,7 @@ class Tenants:
             self._is_noisy(tenant, now_ms)
 
     def finished(self, entry: Entry, now_ms: int) -> None:
+        """Records that the message is no longer in flight."""
         self._now_ms = now_ms
         self._total.change(-1, now_ms)
         if entry.group is not None:

@@ -1,4 +1,4 @@
-"""Order of a FIFO shard: a rotation of the groups that have messages to deliver.
+"""Orders the ready messages of a FIFO shard. The message groups that can deliver take turns in a rotation.
 
     rotation   B  C  A          a take serves as many messages of B as it can, then C, then A; a group that still has
                                 messages to deliver, or has some again once unlocked, goes to the end
@@ -97,6 +97,7 @@ class Group:
             self._mark = 0
 
     def start(self, entry: Entry) -> None:
+        """Records that the message is in flight, which blocks the group's later messages."""
         in_flight = self._in_flight
         if not in_flight or place(in_flight[-1]) < place(entry):
             in_flight.append(entry)
@@ -104,6 +105,7 @@ class Group:
             in_flight.insert(bisect_left(in_flight, place(entry), key=place), entry)
 
     def finish(self, entry: Entry) -> None:
+        """Records that the message is no longer in flight."""
         del self._in_flight[bisect_left(self._in_flight, place(entry), key=place)]
 
     def add_unsorted(self, entry: Entry) -> None:

@@ -4,8 +4,8 @@ Every message is in `entries` and in exactly one of: the ready queue, or the due
 `visible_ms`). The methods are the few transitions between these, and each leaves the books consistent;
 `cqs.cache.memory.shard` builds the cache's operations from them.
 
-The due index holds addresses by millisecond, and a heap of these milliseconds. The messages
-of one receive, and of all others in its millisecond, share one place in the heap.
+The due index holds addresses (message ids) by millisecond, and a heap of these milliseconds. The messages of one
+receive, and of all others in its millisecond, share one place in the heap.
 
 An address is never removed when it becomes outdated. It is valid only while its message is hidden until exactly that
 time; invalid ones are skipped when they come first, and swept when they outnumber the valid ones.
@@ -38,7 +38,7 @@ class DueIndex:
     def __init__(self, entries: dict[int, Entry]) -> None:
         self._entries = entries
         self._by_ms: dict[int, list[int]] = {}
-        """Heaps of addresses."""
+        """For each due time, a heap of the addresses of the messages that become visible then."""
         self._times: list[int] = []
         self._pushes_left = _SLACK
 
@@ -109,7 +109,7 @@ class Ledger:
         self.due = DueIndex(self.entries)
         self.ready = self.delayed = self.in_flight = 0
         self.retention_ms = retention_ms
-        """From the most recent call that stated it."""
+        """The queue's retention period, from the most recent call that stated it."""
         self._bodies = bodies
         self._body_bytes = 0
         self._vesting = vesting
@@ -122,12 +122,12 @@ class Ledger:
                 self._vesting.expect(self, head.sent_ms + retention_ms)
 
     def check_at(self, at_ms: int) -> None:
-        """Gives `reveal` work at that time: to report that the shard is partial."""
+        """Schedules the time at which `reveal` reports that part of the shard is only in the store."""
         self.check_ms = at_ms
         self._vesting.expect(self, at_ms)
 
     def living(self, ticket: Ticket, now_ms: int) -> Entry | None:
-        """Returns the message whose current, unexpired lease the ticket is."""
+        """Returns the ticket's message if the ticket is its current, unexpired lease, and None otherwise."""
         entry = self.entries.get(ticket.address)
         if (
             entry is None
@@ -139,8 +139,8 @@ class Ledger:
         return entry
 
     def add(self, entries: Sequence[Entry], enqueue: Callable[[Entry, int], None], now_ms: int) -> None:
-        """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `enqueue`.
-        They keep their contents while the budget lasts."""
+        """Adds the entries that are not known yet. An entry is hidden until its `visible_ms`; if that has passed, it is
+        ready and goes to `enqueue`. They keep their contents while the budget lasts."""
         known, free_bytes = self.entries, self._bodies.free_bytes
         reserve = self._bodies.reserve_bytes(self._body_bytes)
         for entry in entries:
@@ -268,7 +268,8 @@ class Ledger:
         return None if next_ms == NEVER_MS else next_ms
 
     def settle(self) -> int | None:
-        """Tells the vesting index exactly when the shard has work next, and returns that time."""
+        """Tells the vesting index, the cache's schedule of timed work, exactly when the shard has work next, and
+        returns that time."""
         next_ms = self.next_ms()
         self._vesting.settle(self, next_ms)
         return next_ms

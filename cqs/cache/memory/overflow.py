@@ -1,4 +1,7 @@
-"""A partial shard's record of the puts that it skipped. A top-up reads the store while senders write to it:
+"""Records the new messages that a shard has left out of the cache ("skipped"), so that none is forgotten.
+
+The cache holds only the first messages of a deep shard, its window. Such a shard is partial. Its other messages, the
+overflow, stay in the store until a top-up loads them. A top-up reads the store while senders write to it:
 
     a sender                        cache                        a top-up
     ────────                        ─────                        ────────
@@ -32,10 +35,12 @@ class Skips:
     """Records the puts that a partial shard has left to its overflow since the last top-up began."""
 
     base: Overflow
+    """The overflow without the skips that are recorded here."""
     token: int = 0
+    """The id of the fill or top-up that is running, or 0."""
     leased_until_ms: int = 0
     change: int = 0
-    """Of the overflow's count."""
+    """How much the overflow's count differs from that of `base`."""
     count: int = 0
     lowest: int = ids.END
     bound: float = inf

@@ -1,4 +1,7 @@
-"""QuiCK's top-level queue, with two levels: whose turn it is in a pool.
+"""Decides whose turn it is in a pool, a queue whose tenants take turns (the QuiCK paper's top-level queue).
+
+A zone is a message group, and its tenant is the group id up to the first `/`. Tenants wait in one line, and each
+tenant's zones in another. A pointer is a place in such a line.
 
     tenants   initech   acme   hooli          by virtual time, then by arrival
                 │        │       │
@@ -22,7 +25,7 @@ from cqs.cache.paths import END, cut_tenant, cut_zone, decode_name, encode_tenan
 from cqs.pool import Limits, Pool
 
 STRIDE = 55_440
-"""Divisible by every weight up to 12."""
+"""The virtual time between two turns of a tenant of weight 1. It is divisible by every weight up to 12."""
 WINDOW_MS = 1_000
 _TIME_BYTES, _TURN_BYTES = 7, 6
 
@@ -35,7 +38,7 @@ class Pointers:
     def __init__(self, pool: Pool, ready: SortedSet, in_flight: SortedSet) -> None:
         self.pool = pool
         self._default_limits = pool.get_limits("")
-        """Valid while no tenant has limits of its own."""
+        """The limits of every tenant, as long as no tenant has its own."""
         self.tenants, self.zones = SortedSet(), SortedSet()
         self.windows = Deadlines()
         self._ready, self._in_flight = ready, in_flight
@@ -59,8 +62,8 @@ class Pointers:
         return zone in self._by_path and cut_tenant(zone) in self._by_path
 
     def offer(self, zone: bytes) -> None:
-        """Adds or removes the pointers of the zone and its tenant, as they can be served or not. One that stays keeps
-        its place."""
+        """Puts the zone and its tenant in line if they can be served, and takes them out if not. A pointer that is
+        already in line keeps its place."""
         tenant, limit = cut_tenant(zone), self.pool.zone_concurrency
         if self._ready.first(zone) is None or (limit and self._in_flight.count(zone) >= limit):
             self._withdraw(self.zones, zone)
@@ -84,8 +87,7 @@ class Pointers:
             self._delivered[tenant] = self._delivered.get(tenant, 0) + 1
 
     def close_windows(self, now_ms: int, limit: int) -> int:
-        """Ends up to `limit` windows that are over. Returns how many more messages may be delivered for that, at
-        most."""
+        """Ends up to `limit` rate windows that are over. Returns an upper bound on the messages that this unblocks."""
         unblocked = 0
         for tenant in self.windows.pop_due(now_ms, limit):
             del self._delivered[tenant]

@@ -1,5 +1,8 @@
-"""The bookkeeping of a pool, whose ready queue also follows delayed messages and vesting times, and has work of its own
-that falls due: rate windows and reservations of keys end."""
+"""Keeps the states of a pool's messages in memory. A pool is a queue whose tenants take turns.
+
+Unlike other shards, a pool tracks delayed messages by zone (message group), and remembers each message's vesting time,
+at which it became ready. It also has two more kinds of deadline. A rate window counts a tenant's deliveries for one
+second. A reservation holds a key, which only one message of a zone may have, until that message arrives."""
 
 from __future__ import annotations
 
@@ -27,7 +30,8 @@ class PoolLedger(Ledger):
         self.order = self.zones = PoolReadyQueue(self.entries, pool)
 
     def reserve_key(self, claim: KeyClaim, now_ms: int) -> int:
-        """Grants the claim if its key is free, and returns the key's owner (`QueueCache.reserve_keys`)."""
+        """Reserves the claimed key if it is free, or held by `claim.replaced`. Returns the address (id) of the message
+        that holds the key afterwards, or 0."""
         key, zones = encode_key(claim.zone, claim.sequence), self.zones
         if claim.replaced and zones.keys.get(key) == claim.replaced:
             del zones.keys[key]
@@ -39,7 +43,9 @@ class PoolLedger(Ledger):
         return zones.keys.get(key, 0)
 
     def postpone(self, ticket: Ticket, until_ms: int, is_counted: bool, now_ms: int) -> Outcome:
-        """Makes a message delayed until `until_ms` (`QueueCache.postpone`)."""
+        """Delays a message until `until_ms`. A message in flight needs a ticket of its current lease, and its receive
+        is taken off the count unless `is_counted`. Other messages need receive number 0, and their delay is never
+        shortened."""
         entry = self.entries.get(ticket.address)
         if entry is None:
             return Outcome.GONE
@@ -62,13 +68,14 @@ class PoolLedger(Ledger):
         return Outcome.DONE
 
     def end_deadlines(self, limit: int, now_ms: int) -> int:
-        """Ends up to `limit` reservations and windows each; returns as `Pointers.close_windows`."""
+        """Ends up to `limit` due reservations, and as many rate windows. Returns an upper bound on the messages that
+        this unblocks."""
         for key in self.zones.reservations.pop_due(now_ms, limit):
             del self.zones.keys[key]
         return self.zones.pointers.close_windows(now_ms, limit)
 
     def expect_deadlines(self) -> None:
-        """Tells the vesting index of new windows and reservations."""
+        """Schedules the shard for the next end of a rate window or a reservation."""
         for at_ms in self._list_deadlines():
             self._vesting.expect(self, at_ms)
 
@@ -83,6 +90,7 @@ class PoolLedger(Ledger):
         super().unhide(entry, now_ms)
 
     def undo(self, entry: Entry, now_ms: int) -> None:
+        """Makes an in-flight message ready in its old place, and does not count the receive."""
         entry.visible_ms = 0  # it keeps its vesting time
         super().undo(entry, now_ms)
 
@@ -97,6 +105,7 @@ class PoolLedger(Ledger):
         return count
 
     def remove_next(self, entry: Entry) -> None:
+        """Removes the message that `order.next` returned, and forgets its vesting time."""
         super().remove_next(entry)
         self.zones.vested_ms.pop(entry.address, None)
 

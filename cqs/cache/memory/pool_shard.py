@@ -1,4 +1,4 @@
-"""The cache's operations on a pool in memory."""
+"""The memory cache's operations on a pool, a queue whose tenants take turns."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ class PoolShard(MemoryShard):
         self.pool_version = pool.version
 
     def configure(self, pool: Pool) -> None:
+        """Applies the pool's settings if they are newer than the shard's."""
         if pool.version > self.pool_version:
             self.pool_version = pool.version
             self.ledger.zones.pointers.configure(pool)

@@ -1,4 +1,7 @@
-"""The messages that pops are deleting, while their shards are absent (`QueueCache.register_pop`)."""
+"""Remembers the messages that pops are deleting, while their shard is out of the cache.
+
+A pop is a receive that deletes its messages before it returns them. When the shard is loaded again, these messages
+start in flight, so no other receive gets them."""
 
 from __future__ import annotations
 
@@ -33,6 +36,7 @@ class KeptPops:
         return len(known)
 
     def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> None:
+        """Forgets the messages with these leases, because their pop will not deliver them."""
         kept = self._filter_current(shard).values()
         self.remove(shard, [one.address for one in kept if Ticket(one.address, one.receive_number) in tickets])
 

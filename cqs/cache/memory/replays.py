@@ -1,8 +1,8 @@
-"""Results of takes, retained so that a repeated take returns the same messages.
+"""Keeps the answers of takes (the cache's step of a receive), so that a repeated request gets the same messages.
 
-Only the tickets and the time are kept: an answer may be replayed only while all its leases are unchanged, and then
-everything else is still in the entries. So a kept answer holds no body in memory. Empty answers are not kept: a
-receiver that got nothing looks again.
+Only the tickets, which identify the messages' leases, and the time are kept: an answer may be replayed only while all
+its leases are unchanged, and then everything else is still in the entries. So a kept answer holds no body in memory.
+Empty answers are not kept: a receiver that got nothing looks again.
 """
 
 from __future__ import annotations

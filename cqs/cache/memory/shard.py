@@ -1,7 +1,8 @@
 """The cache's operations on one queue shard in memory. Each is one atomic step: it neither awaits nor fails half-way.
 The exception is `peek`, which changes nothing: it scans every message, and pauses in a big shard.
 
-Receive numbers start at a multiple of the time (`cqs.receipt`), so a refilled shard never repeats one.
+A take hides ready messages for a receive, and gives each a lease with a new receive number. Receive numbers start at a
+multiple of the time (`cqs.receipt`), so a refilled shard never repeats one.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class MemoryShard:
         self._ledger = Ledger(shard, number, retention_ms, bodies, vesting)
         self._replays: Replays | None = None
         self.skips: Skips | None = None
-        """None = the shard is not partial."""
+        """The record of messages that are only in the store, or None if the cache holds the whole shard."""
         self._pops: tuple[Ticket, ...] = ()
         """The leases that pops have registered; those that are not current are void."""
         self._top = 0
@@ -97,8 +98,8 @@ class MemoryShard:
         return self._ledger.number
 
     def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int, window: int, capacity: int | None) -> None:
-        """Adds the entries that are neither known nor removed. Later takes use higher numbers than the leases of
-        all."""
+        """Adds the entries that are neither known nor removed. Later takes use higher receive numbers than any of
+        `entries` has."""
         ledger = self._ledger
         for entry in entries:
             if entry.receive_number > ledger.number:
@@ -142,6 +143,8 @@ class MemoryShard:
         self._top = max([self._top, *[entry.sequence for entry in entries]])
 
     def begin_top_up(self, token: int, now_ms: int) -> Overflow | None:
+        """Starts loading more messages under `token`, and describes those that are only in the store. Returns None if
+        the shard is whole or not ready, or another top-up is running."""
         skips = self.skips
         if not skips or self.residency is not Residency.READY or 0 < skips.leased_until_ms - now_ms <= TOP_UP_LEASE_MS:
             return None
@@ -149,8 +152,8 @@ class MemoryShard:
         return self.skips.base
 
     def end_top_up(self, rest: Overflow | None, now_ms: int) -> Sequence[Entry]:
-        """Ends a load after its last page. Returns the skipped entries if the shard is whole once it is filled with
-        them."""
+        """Ends a load after its last page. `rest` describes the messages left in the store, if any. If only skipped
+        puts are missing and all were kept, returns them for the caller to add."""
         skips = self.skips
         if skips is None:
             return ()
@@ -167,7 +170,7 @@ class MemoryShard:
         return self._ledger.ready < LOW_WATER
 
     def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
-        """Adds those of a page of the store that are neither known nor removed."""
+        """Adds a page of entries from the store, except known and removed ones."""
         ledger = self._ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
@@ -240,6 +243,7 @@ class MemoryShard:
         return ledger.in_flight < request.in_flight_max and not (self._must_reveal(now_ms) or ledger.order.has_next())
 
     def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
+        """Changes when the ticket's message becomes visible, if the ticket still has that right."""
         ledger = self._ledger
         entry = ledger.entries.get(ticket.address)
         if entry is None:
@@ -264,6 +268,8 @@ class MemoryShard:
         return Outcome.DONE
 
     def adopt(self, leased: Entry, number: int, now_ms: int) -> Outcome:
+        """Puts a message in flight under a lease that was given from the store, if its receive number is still
+        `number`."""
         entry = self._ledger.entries.get(leased.address)
         if entry is None:
             return Outcome.GONE
@@ -273,6 +279,7 @@ class MemoryShard:
         return Outcome.DONE
 
     def fence(self, ticket: Ticket, hold_ms: int, now_ms: int) -> Outcome:
+        """Checks that the ticket is a current lease, and makes it last at least `hold_ms` more."""
         ledger = self._ledger
         entry = ledger.living(ticket, now_ms)
         if entry is None:
@@ -282,6 +289,7 @@ class MemoryShard:
         return Outcome.DONE
 
     def give_back(self, tickets: Sequence[Ticket], now_ms: int) -> int:
+        """Undoes the receives of the tickets that are still current, and returns how many."""
         count = 0
         for ticket in reversed(tickets):
             entry = self._ledger.living(ticket, now_ms)
@@ -291,6 +299,8 @@ class MemoryShard:
         return count
 
     def register_pop(self, tickets: Sequence[Ticket], now_ms: int) -> bool:
+        """Records that a receive is about to delete these messages. Returns False if the shard is not ready or a lease
+        is not current."""
         living = self._ledger.living
         if self.residency is not Residency.READY or not all(living(ticket, now_ms) for ticket in tickets):
             return False
@@ -312,6 +322,7 @@ class MemoryShard:
         return self._ledger.remove(addresses, now_ms)
 
     def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
+        """Makes due messages ready and drops expired ones, up to `limit` in all."""
         ledger = self._ledger
         ledger.set_retention(retention_ms)
         due: list[Entry] = []
@@ -338,6 +349,7 @@ class MemoryShard:
         return Revealed(len(due), expired, ledger.settle(), is_check_due=is_check_due)
 
     def redelay(self, delay_ms: int, now_ms: int) -> None:
+        """Makes every delayed message visible `delay_ms` after it was sent."""
         ledger = self._ledger
         delayed = [entry for entry in ledger.due.hidden() if entry.state is State.DELAYED]
         due: list[Entry] = []

@@ -1,4 +1,5 @@
-"""Order of a standard shard: one deque and, once messages have tenants, parked queues for the noisy ones.
+"""Orders the ready messages of a standard shard. They wait in one deque, except for those of noisy tenants (message
+groups that take too large a share), which are parked in a queue for each tenant.
 
 A message removed from the middle stays in the deque as an object whose state is not READY; such objects are skipped
 when met and swept when they outnumber the rest. An object is in at most one place, so its state alone decides.

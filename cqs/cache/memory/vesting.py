@@ -1,4 +1,5 @@
-"""When each shard has work next: one heap over all shards of a cache, so that idle shards cost nothing.
+"""The vesting index, which schedules each shard's next timed work, such as the end of a delay or a visibility timeout.
+It is one heap over all shards of a cache, so idle shards cost nothing.
 
 Each shard is in it once, under `vesting_ms`, which is never later than its next work. Earlier work moves the shard
 ahead; cancelled work is noticed only when its time comes. Taking a shard moves it VESTING_LEASE_MS ahead, until

@@ -1,10 +1,14 @@
-"""Order of a pool: its messages by zone, in one sorted set for each state.
+"""Orders the messages of a pool, a queue whose tenants take turns. A zone is one message group of a tenant.
+
+There is one sorted set for each state. An item begins with its zone's encoded name (path), and ends with its message's
+id (address):
 
     ready                 zone's path │ priority │ vesting time │ address
     in flight, delayed    zone's path │ address
 
 A zone is only a range of these sets, so an empty one is nowhere, and its counts are differences of ranks. A message
-vests when it is sent, or when its delay or lease ends. The key of a message is known while it is in one of the sets.
+vests, or becomes ready, when it is sent, or when its delay or lease ends. A message may have a key, which is unique in
+its zone; it holds the key while it is in one of the sets.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ class PoolReadyQueue:
         self.sets = {state: SortedSet() for state in State}
         self.pointers = Pointers(pool, self.sets[State.READY], self.sets[State.IN_FLIGHT])
         self.vested_ms: dict[int, int] = {}
-        """By address, for messages that did not vest when they were sent."""
+        """The vesting time, by address, of each message that did not vest when it was sent."""
         self.keys: dict[bytes, int] = {}
         """The address that has each key, or has reserved it."""
         self.reservations = Deadlines()
@@ -124,6 +128,7 @@ class PoolReadyQueue:
         return 0
 
     def list_backlogs(self, prefix: bytes, after: bytes, limit: int, *, is_zone: bool) -> list[Backlog]:
+        """Counts the messages of up to `limit` zones or tenants whose paths begin with `prefix` and follow `after`."""
         found: list[Backlog] = []
         while len(found) < limit:
             firsts = [item for one in self.sets.values() if (item := one.first(prefix, after)) is not None]

@@ -1,11 +1,11 @@
 """QueueCache on one Redis server: each call runs a script there.
 
-A take whose answer was lost is retried once under its request id, so it returns the same messages: every take has an
-id. If that fails too, it is undone when the server answers again. Any other failed call may have taken effect; all
-calls are safe to repeat.
+A take hides ready messages for a receive. A take whose answer was lost is retried once under its request id, so it
+returns the same messages: every take has an id. If that fails too, it is undone when the server answers again. Any
+other failed call may have taken effect; all calls are safe to repeat.
 
-A shard stays in the cache as long as it is used (`keep_ms`). During a fill it only lives from page to page, so a filler
-that dies leaves it absent.
+A shard stays in the cache as long as it is used (`keep_ms`). While it is being filled from the store, it only lives
+from page to page, so a filler that dies leaves it absent.
 """
 
 from __future__ import annotations
@@ -64,6 +64,7 @@ ENTRIES_MAX, FIFO_MAX = 500, 100
 """Maximum number of messages per script. Larger puts, fills, lookups and (FIFO) reveals are split into several scripts,
 so that none blocks the server for long."""
 LOOKS_MAX = 100
+"""The most attempts of one take, or of one search for the next due shard."""
 _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STALE}
 _EPOCH_BITS = 53
 
@@ -138,9 +139,9 @@ class RedisCache:
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Puts ready messages in flight and returns them. Concurrent equal takes share a script, and the first is told
-        of dead and expired messages. They share none where one large take differs from several small ones: with groups
-        or zones, replays, or messages that stay ready. A script that found something has not registered the node, so a
-        waiting take that got none of it is repeated alone."""
+        of dead and expired messages. Takes do not share a script where one large take differs from several small ones:
+        with groups or zones, replays, or messages that stay ready. A script that found something has not registered the
+        node, so a waiting take that got none of it is repeated alone."""
         is_grouped = shard.is_fifo or request.pool_version
         if is_grouped or request.request_id or not request.visibility_ms:
             return await self._take(shard, request, request.count_max)

@@ -67,7 +67,7 @@ class Connection:
         grace_s: float = 0.0,
     ) -> None:
         self.address = self._target = address
-        """The target is the master that the address's Sentinels named last, if it has any."""
+        """The configured address. If it has Sentinels, `_target` becomes the master that they named last."""
         self._rng = rng
         self._on_ready = on_ready
         self._timeout_s = timeout_s

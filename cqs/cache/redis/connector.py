@@ -1,4 +1,5 @@
-"""Makes Redis servers for the router. The list of servers has no credentials; they come from this node's settings."""
+"""Builds this node's connections to the Redis servers of the cluster's list. The list of servers has no credentials;
+they come from this node's settings."""
 
 from __future__ import annotations
 
@@ -46,7 +47,8 @@ class RedisConnector:
         self._sentinel_password, self._load_certificate = sentinel_password, load_certificate
         self._is_open = is_open
         self.installation = b""
-        """The same on all nodes with one store. It is set before any server is started."""
+        """The id of this CQS installation, which all nodes with the same store share. It is set before any server is
+        started."""
         self.addresses = addresses = [self._read(one) for one in configured]
         self._configured = {url.server_name(address): address for address in addresses}
         self._first, self._password = addresses[0], password

@@ -1,5 +1,5 @@
-"""The health of a Redis server: what its INFO tells that trying it (`cqs.cache.redis.probe`) would not, and one look
-at both for `cqs doctor`.
+"""Decides from a Redis server's INFO whether CQS may use it. For `cqs doctor`, `look` also tries the server with a
+probe message (`cqs.cache.redis.probe`). The table says which servers are used:
 
 a Sentinel, or cluster mode   never: the first holds no data, and the second refuses scripts with keys of two slots
 a replica                     never: what it has not replicated would be lost silently
@@ -27,6 +27,7 @@ from cqs.errors import CacheUnavailable
 VERSION_MIN = (6, 2)
 RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
+"""The share of `maxmemory` from which a server counts as short of memory."""
 PROBE_S_MAX = 5.0
 _CLUSTERED, _EVICTS = "it runs in cluster mode", "so it may evict messages and is not used"
 NO_EVICTION = (

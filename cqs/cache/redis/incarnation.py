@@ -1,13 +1,17 @@
-"""Identifies the incarnation of the Redis server that holds a shard. A shard of another incarnation is absent.
+"""Detects that a Redis server's data may be stale, for example after a restart or a failover.
+
+An incarnation is a period in which the server's data can be trusted. A shard that was cached in another incarnation
+counts as absent, and is loaded again from the store.
 
     address ──► R1 ──────────► R2, its replica ──────────► R1, which kept running
     shards      ready          another run id: absent      as they were: deleted messages present, new ones missing
 
-A run id reveals a restart, but not that the nodes used another server in between. So each server stores a mark, which
-expires after KEPT_MS unless a node refreshes it. A node that has seen no other run id since may restore the mark it
-knows: then either all nodes were cut off, or everything was flushed. A new mark is made by a node that knows none
-although there are shards, and by a node that returns to a run id it had left. A node that was suspended has seen
-nothing meanwhile, so it does not restore a mark, and trusts a stored one only if other nodes kept refreshing it:
+Redis's run id reveals a restart, but not that the nodes used another server in between. So each server stores a mark, a
+random token that expires after KEPT_MS unless a node refreshes it. A node that has seen no other run id since may
+restore the mark it knows: then either all nodes were cut off, or everything was flushed. A new mark is made by a node
+that knows none although there are shards, and by a node that returns to a run id it had left. A node that was suspended
+has seen nothing meanwhile, so it does not restore a mark, and trusts a stored one only if other nodes kept refreshing
+it:
 
     R1 ──────────► R2 ──────────► R1, its mark not refreshed for more than SEEN_MS: new mark
     A  suspended ────────────────► resumes before B is back
@@ -39,7 +43,7 @@ KEPT_MS = 20_000
 STILL_S = 5.0
 """A node whose ticks are further apart was suspended."""
 SEEN_MS = 2_000
-"""Four looks of a node that is not suspended."""
+"""After a suspension, a node trusts only a mark that was refreshed within this time. It spans four health checks."""
 LEFT_MAX = 16
 _UNMARKED = "-"
 _LOOK = Script(

@@ -4,6 +4,9 @@
     cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
 
+The term is a number that changes whenever the shard moves to another server. The vesting index orders shards by their
+next timed work, such as the end of a delay.
+
 Scripts get the shard's `state` key and derive the others from it. Redis Cluster is out of scope: the vesting index is
 one key for all shards of a server. Every key has an expiry.
 """
@@ -26,7 +29,7 @@ LIFE = b"cqs:life"
 ORIGIN = b"cqs:origin"
 OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
 SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER)
-"""One of each per server."""
+"""The keys that exist once on each server, and belong to no shard."""
 NEWS = b"cqs:news"
 """Channel that every node hears: `filled <shard>`, `ended <queue uid>`."""
 WAKE = b"cqs:wake:"

@@ -1,8 +1,8 @@
 """Finds out whether a Redis server can do the job, by doing it: a message is stored, hidden and deleted with the real
 scripts, in a shard of each kind.
 
-No queue notices. The shards have random names and an incarnation that no server has, so they are absent for everybody
-else, and what a killed probe leaves behind expires.
+No queue notices. The shards have random names and an incarnation (the id of a server's run) that no server has, so they
+are absent for everybody else, and what a killed probe leaves behind expires.
 """
 
 from __future__ import annotations

@@ -48,8 +48,8 @@ def settle(future: asyncio.Future[Reply], reply: object, server: str) -> None:
 
 
 def unasked(reply: object) -> str:
-    """Returns why a connection ends whose server replied to nothing. A server that refuses connections says so at once,
-    before it reads anything (protected mode, `maxclients`)."""
+    """Returns why a connection ends whose server sent a reply that no command asked for. A server that refuses
+    connections says so at once, before it reads anything (protected mode, `maxclients`)."""
     return str(reply) if isinstance(reply, hiredis.ReplyError) else "sent an invalid reply, unasked"
 
 

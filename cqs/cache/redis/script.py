@@ -39,7 +39,7 @@ class ScriptRunner(Protocol):
         memory is next read."""
 
     def add_entries(self, count: int) -> None:
-        """Counts so many more entries as using the server's memory, until that is next read."""
+        """Counts `count` more entries as using the server's memory, until that is next read."""
 
     @property
     def capacity(self) -> int | None:

@@ -1,17 +1,18 @@
 """One Redis server as the cache sees it: its connection, circuit breaker, identity and memory.
 
-Each new connection greets the server before any other command: it determines which incarnation of the server this is
-(`cqs.cache.redis.incarnation`), and rejects an unhealthy server (`cqs.cache.redis.health`), with the reason. A process
-that has not passed the probe (`cqs.cache.redis.probe`), or where a script has failed since, must pass it. All this is
-repeated every LOOK_S: a server that has become a replica, say, or has begun to refuse scripts is given up within a
-second, and its shards are served from the store until it is fixed.
+Each new connection greets the server before any other command: it determines the server's incarnation, an id that
+changes whenever its data may be stale (`cqs.cache.redis.incarnation`), and rejects an unhealthy server
+(`cqs.cache.redis.health`), with the reason. A process that has not passed the probe (`cqs.cache.redis.probe`), or where
+a script has failed since, must pass it. All this is repeated every LOOK_S: a server that has become a replica, say, or
+has begun to refuse scripts is given up within a second, and its shards are served from the store until it is fixed.
 
 Content is kept up to a budget for the server's total memory: the value in the last INFO plus what this node has put
 since. So nothing is counted per shard, and nothing drifts when keys expire; with N nodes, the budget may be exceeded by
 what the other nodes put between two checks.
 
-With `maxmemory`, contents end at half of it. From three quarters on, each shard's capacity is an eighth of what is left
-up to nine tenths. So deep queues stop growing long before the server is full, and small ones always find room.
+If the server has a `maxmemory`, no contents are added once half of it is used. Once three quarters are used, each shard
+may hold only an eighth of the memory that is free below nine tenths. So deep queues stop growing long before the server
+is full, and small ones always find room.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ class RedisServer:
         self.required = ""
         """The run id that older nodes reach by this server's name, if it is another; no other process is used."""
         self.doubted = ""
-        """The same for newer nodes: another process is reconnected, once."""
+        """The run id that newer nodes reach by this server's name. If this node reaches another, it reconnects once."""
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""

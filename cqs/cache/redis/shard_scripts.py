@@ -42,9 +42,9 @@ class ShardScripts:
     def run_freeing(
         self, script: Script, shard: Shard, count_max: int, *words: bytes | str | int
     ) -> Coroutine[object, object, Reply]:
-        """Runs a script that makes up to `count_max` messages ready. The caller must wake as many receives of this
-        node, if so many sleep, in the event loop iteration in which this returns; other nodes are notified of the
-        rest."""
+        """Runs a script that makes up to `count_max` messages ready. For each, the caller must wake a sleeping receive
+        of this node, in the event loop iteration in which this returns. Other nodes are notified of the messages left
+        over."""
         reserve = self.reserve(shard, count_max) if count_max else None
         if reserve is None:
             return self._run(script, shard, self.node, words)
@@ -60,8 +60,8 @@ class ShardScripts:
 
     @contextmanager
     def freeing(self, shard: Shard) -> Iterator[Callable[..., Coroutine[object, object, Reply]]]:
-        """Yields a function like `run_freeing`, for several calls on this shard after all of which receives are woken.
-        Until then no receive is reserved for two calls."""
+        """Yields a function like `run_freeing`, for several calls on this shard. The caller wakes receives after the
+        last call. Until then no receive is reserved for two calls."""
         reservations: list[Reservation] = []
 
         def run(script: Script, count_max: int, *words: bytes | str | int) -> Coroutine[object, object, Reply]:
@@ -88,7 +88,8 @@ class ShardScripts:
     def run_on_server(
         self, script: Script, shards: Sequence[Shard], *words: bytes | int
     ) -> Coroutine[object, object, Reply]:
-        """Runs the script on several shards in one step, or on none but the vesting index. Raises CacheUnavailable."""
+        """Runs the script in one step on these shards, if any, and on the server's schedule of due shards (the vesting
+        index). Raises CacheUnavailable."""
         all_keys = (*map(keys.state_key, shards), keys.VESTING)
         return self._server.run(script, all_keys, (self._now(), self._server.run_id, self._keep, self.node, *words))
 

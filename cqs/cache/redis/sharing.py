@@ -1,8 +1,8 @@
 """Keeps installations apart that share a Redis database.
 
-Their shards have different names anyway, but each needs a vesting index of its own, or it would take the others'
-timers. The first installation keeps `cqs:vesting`, which its older nodes use too. Any other is a guest with
-`cqs:vesting:<id>`, and stays one for as long as any of its nodes runs.
+Their shards have different names anyway, but each needs its own vesting index (the schedule of shards with timed work),
+or it would take the others' timers. The first installation keeps `cqs:vesting`, which its older nodes use too. Any
+other is a guest with `cqs:vesting:<id>`, and stays one for as long as any of its nodes runs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ return is_guest and 1 or 0
 
 
 async def claim_index(send: Send, installation: bytes, before: bytes) -> bytes:
-    """Returns the key of a guest's index, or b"" for the first installation. `before` is the last result. It must be
-    repeated within KEPT_MS. Raises CacheUnavailable."""
+    """Returns the key of a guest's index, or b"" for the first installation. `before` is the last result. The call must
+    be repeated within KEPT_MS. Raises CacheUnavailable."""
     words = keys.OWNER, keys.GUEST + installation, installation, int(bool(before)), KEPT_MS
     return b"%b:%b" % (keys.VESTING, installation) if await send(b"EVAL", _CLAIM.text, 2, *words) else b""

@@ -1,4 +1,5 @@
-"""The connection on which a node hears the wake-ups of one Redis server (`cqs.cache.redis.wakeups`).
+"""The connection on which a node hears the wake-ups of one Redis server (`cqs.cache.redis.wakeups`). A wake-up tells a
+long poll that a message is ready.
 
 Besides the connection for scripts, each server has one connection that subscribes to this node's channel and to the
 broadcast channel, once, when it connects. Subscriptions are not per queue, so a long poll costs no command. It is a

@@ -1,4 +1,5 @@
-"""Wake-ups over Redis pub/sub. The scripts publish (`scripts/waiters.lua`); this node receives here."""
+"""Wakes this node's long polls over Redis pub/sub when another node makes messages ready. The scripts publish
+(`scripts/waiters.lua`); this node receives here."""
 
 from __future__ import annotations
 
