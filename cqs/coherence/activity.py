@@ -1,4 +1,7 @@
-"""Which queues are active, so that periodic work costs nothing for the others.
+"""Tracks which queues are active (may hold messages), so that periodic work costs nothing for the others.
+
+Before it stores a message, a node writes a mark: a record that the queue was sent to in this period. The sweep, a slow
+scan for stored messages that the cache lacks, goes by these marks.
 
     mark the queue ═══► store.append ═══► cache.put
     once a PERIOD_MS
@@ -57,7 +60,7 @@ class Activity:
         self._marked: set[int] = set()
         self._active: set[int] = set()
         self._were_active: tuple[set[int], set[int]] = set(), set()
-        """Just before the last two reads, the earlier first."""
+        """The active queues just before each of the last two reads, the earlier set first."""
         self._retry_s = self._complete_s = float("-inf")
 
     def __contains__(self, queue: Queue) -> bool:
@@ -139,8 +142,8 @@ class Activity:
         self._complete_s = self.clock.monotonic_s() + PERIOD_MS / 1_000
 
     async def read(self, *, may_recall: bool = False) -> None:
-        """Reads the marks of all nodes, whose clocks may be ahead. `may_recall`: as in `Cluster.find_nodes_without`.
-        Raises StoreUnavailable."""
+        """Reads the marks of all nodes, whose clocks may be ahead. With `may_recall`, the check for older nodes may use
+        heartbeats that were read earlier. Raises StoreUnavailable."""
         if await self.cluster.find_nodes_without(ACTIVITY_MARKS, may_recall=may_recall):
             self._note_older_node()
         now_ms, marked = self.clock.now_ms(), set[int]()

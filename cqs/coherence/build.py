@@ -1,5 +1,5 @@
-"""Builds the mechanisms of this package and connects them. Each gets only those built before it, except that
-expiry calls back."""
+"""Builds the mechanisms of this package and connects them. Each mechanism depends only on those built before it, apart
+from a few callbacks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Brings the cache up to date after a write to the store. What the cache does not confirm becomes dirty."""
+"""Brings the cache up to date after a write to the store. If the cache does not confirm a change, the message is
+recorded as dirty, and repaired later."""
 
 from __future__ import annotations
 
@@ -32,9 +33,9 @@ class CacheUpdates:
     async def put(
         self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
     ) -> bool:
-        """Adds stored messages to their shard, or starts its fill. `epoch` was observed before the store was written or
-        read. Never raises. Returns False if the shard was not ready or did not confirm, so another node may have purged
-        or deleted the queue."""
+        """Adds stored messages to their shard, or starts loading an absent shard. `epoch` identifies the cached shard
+        as it was before the store was written or read. Never raises. Returns False if the shard was not ready or did
+        not confirm, so another node may have purged or deleted the queue."""
         if not entries:
             return True
         try:
@@ -70,8 +71,9 @@ class CacheUpdates:
         return removed
 
     async def remove_taken(self, queue: Queue, gone: Sequence[Received]) -> None:
-        """Removes messages that the caller has taken, and then not found in the store. Never raises. One that is in
-        flight under another lease is left to its holder, since a pop delivers only what its own remove finds:
+        """Removes messages that the caller has taken, and then not found in the store. Never raises. A message that is
+        in flight under another lease is left to its holder. That may be a pop (a receive that deletes first), which
+        delivers a message only if it removes it from the cache itself:
 
             this receive                 cache                      a pop                   without the lookup
             ────────────                 ─────                      ─────                   ──────────────────

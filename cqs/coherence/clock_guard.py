@@ -1,10 +1,12 @@
-"""Notices when a standalone node's clock is set. Such a node has no second clock to compare with, only:
+"""Notices when the wall clock of a standalone node, one outside a cluster, is set. Such a node has no peers' clocks, so
+it compares its own with these:
 
     while it runs      the monotonic clock: the wall clock gains or loses more than JUMP_MS on it at once
     between two runs   the time that was last stored, on whichever machine: it is over GAP_MS ago, or in the future
 
 A machine that slept, or a server that was stopped for long, looks like a clock that jumped ahead. So the jump is
-doubted for HOLD_MS (`cqs.coherence.expiry`). A clock that went back is believed at once (`cqs.coherence.deadlines`).
+doubted: messages that it would expire are kept for HOLD_MS (`cqs.coherence.expiry`). A clock that went back is believed
+at once (`cqs.coherence.deadlines`).
 
 A pair goes by the database's clock. Its lead over the machine's is doubted too, for as long as it lasts.
 """
@@ -30,17 +32,17 @@ class ClockGuard:
     def __init__(self, clock: Clock, store: Store, second: Clock | None = None) -> None:
         self._clock, self._store, self._second = clock, store, second
         self._offset_ms: int | None = None
-        """From the monotonic clock to the wall clock, at the last look."""
+        """The wall clock minus the monotonic clock, at the last check."""
         self._saved = ClockState(0)
         self._ahead_ms = self._jumped_ms = 0
         self.set_back_ms = 0
-        """How far the clock has gone back; for whoever corrects that to reset."""
+        """How far the clock has gone back. The code that corrects the deadlines resets it."""
         self.is_jump_undone = False
-        """It last went back by no more than the jumps that were doubted."""
+        """Whether the last step back only undid doubted jumps ahead."""
         self.last_run_ms = 0
         """The time that the run before this one stored last; 0 = none."""
         self.on_step: Callable[[int], None] = lambda _: None
-        """Called with each step (ms) of the clock. A long stop between two runs is none."""
+        """Called with each step (ms) of the clock. A long stop between two runs does not count as a step."""
 
     async def start(self) -> None:
         """Begins to watch the clock, and compares it with the time that the last run stored. Raises
@@ -78,8 +80,8 @@ class ClockGuard:
         return ClockState(now_ms, self._ahead_ms, self._jumped_ms)
 
     async def save(self, every_ms: int) -> None:
-        """Stores the state if the clock is that far from the stored one, unless a step back is still to be corrected.
-        Never raises."""
+        """Stores the state if the clock is at least `every_ms` from the stored time, unless a step back is still to be
+        corrected. Never raises."""
         state = self._read_jumps()
         if not self.set_back_ms and abs(state.now_ms - self._saved.now_ms) >= every_ms:
             self._saved = state

@@ -71,7 +71,7 @@ class DamagedMessages:
             await self.check()
 
     async def check(self) -> None:
-        """Logs the new ones, has expired ones deleted, and forgets those that are gone."""
+        """Logs newly found damaged messages, has expired ones deleted, and forgets those that are gone."""
         found = self.store.damage.list_addresses()
         self._logged &= {address for addresses in found.values() for address in addresses}
         for storage_id, addresses in found.items():

@@ -1,7 +1,8 @@
 """Corrects the deadlines of a standalone node's messages when its clock has been set back (`clock_guard`).
 
-They are times of the wall clock, so each would be late by the whole step. The corrections are stored as leases, and the
-shards are then filled anew, which also ends whatever else a cache measures by the clock, such as a pool's rates.
+Deadlines are the ends of delays and of leases (visibility timeouts). They are times of the wall clock, so each would be
+late by the whole step. The corrections are stored as leases, and the shards are then filled anew, which also ends
+whatever else a cache measures by the clock, such as a pool's rates.
 
     a lease                           keeps the time that it had left
     a message sent "in the future"    counts as sent now: it gets a lease without a receive, for its own delay
@@ -53,7 +54,8 @@ class Deadlines:
     filler: Filler
     fallback_leases: FallbackLeases
     has_new_leases: bool = False
-    """Set it after giving or changing a lease. The next run corrects by the stored time, so that must be as new."""
+    """Whether a lease was given or changed since the time was last stored; callers set it. After a restart, leases are
+    corrected by the stored time, so that must be as new as they are."""
 
     def __post_init__(self) -> None:
         self._correcting = asyncio.Lock()

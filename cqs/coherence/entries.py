@@ -1,4 +1,6 @@
-"""Converts between the store's view of a message (its lease) and the cache's (its entry).
+"""Builds the cache's record of a message (its entry) from the store's data, and the reverse.
+
+The store keeps a lease for each received message, which says how often it was received and until when it is hidden.
 
 New messages have no lease. Messages that have been in the store for a while are put with their last lease, whoever puts
 them. Without it, a message in flight would become ready:
@@ -94,8 +96,8 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
 
 
 def to_state(queue: Queue, lease: Lease) -> State:
-    """Returns the state of a message while this lease lasts. One without a receive is from
-    `cqs.coherence.deadlines`."""
+    """Returns the state of a message while this lease lasts. A lease without a receive stands for a delay, and comes
+    from `cqs.coherence.deadlines`."""
     is_delayed = not lease.receive_number or (queue.pool is not None and not lease.first_receive_ms)
     return State.DELAYED if is_delayed else State.IN_FLIGHT
 

@@ -5,13 +5,13 @@ dead-letter queue. Nothing else removes a message for its age. Deletion is perma
     a Redis whose clock jumped ahead      drops every message that is requested      ┴─► and the store still has them
 
 The earlier of this node's clock and the store's decides, with a tolerance of SKEW_MS_MAX for messages dropped by a
-cache. A message expired by neither clock becomes dirty and is put back; one expired by only one of them is left to the
+cache. A message expired by neither clock is put back into the cache; one expired by only one of them is left to the
 next fill or sweep. A standalone node takes its second clock from `cqs.coherence.clock_guard`.
 
 While that clock disagrees, or the dead-letter queue is missing, messages are held: they are in the store, and in no
 cache. Only their shard is remembered. When the reason ends, the sweep finds them, or on a standalone node a refill.
-A doubted jump holds no message that was sent after it, whose age is right either way. Of those that would be
-dead-lettered, and so not lost, it holds only the ones whose retention ended during the jump.
+After the clock has jumped ahead, messages sent since are not held, because their age is right either way. A queue that
+dead-letters expired messages loses none, so it holds only those whose retention ended during the jump.
 """
 
 from __future__ import annotations
@@ -83,9 +83,9 @@ class Expiry:
     guard: ClockGuard
     is_tag_on: bool
     move: Callable[[Queue, Queue, Mapping[int, Failure]], Awaitable[None]]
-    """`DeadLetters.move_stored`."""
+    """Moves stored messages from a queue to its dead-letter queue, each with its reason."""
     reload: Callable[[Queue], Awaitable[None]]
-    """`Filler.reload`."""
+    """Brings stored messages that a shard lacks back into the cache."""
 
     def __post_init__(self) -> None:
         self.pending: dict[int, tuple[Queue, dict[int, None]]] = {}
@@ -98,7 +98,7 @@ class Expiry:
         return self.is_tag_on and queue.dead_letters_expired
 
     def may_hold(self, queue: Queue) -> bool:
-        """Returns whether those of its messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
+        """Returns whether the queue's messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
         return self.is_dead_lettering(queue) or self.guard.read().ahead_ms > 0 or queue.storage_id in self._held
 
     async def read_earlier_clock_ms(self) -> int:
@@ -271,8 +271,8 @@ class Expiry:
         return True
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown.
-        One that a damaged database can't delete is left, since it would hold up all that expire after it."""
+        """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown. A
+        message that a damaged database can't delete is left, since it would hold up all that expire after it."""
         try:
             await delete_from_store(self.store, self.listener, [(queue, addresses)])
         except Damaged:

@@ -1,8 +1,9 @@
 """Collects the faults that this node sees (`cqs.faults`), and hands them to the journal once a second.
 
 However a cache is lost, its messages come back in one of two ways: a fill loads them, or a receive takes them from the
-store. Both report here, and the cause is read from the shard's home and the list of Redis servers. The same happens,
-without a fault, when an idle queue of a cluster gets its first messages: those are new, and nobody has seen its shard.
+store. Both report here, and the cause is read from the shard's home (the data centre that serves it) and the list of
+Redis servers. The same happens, without a fault, when an idle queue of a cluster gets its first messages: those are
+new, and nobody has seen its shard.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class FaultRecorder:
             self.cluster.homes.on_rival = self._note_rival
 
     async def run(self, is_store_failing: Callable[[], bool] = lambda: False) -> None:
-        """Looks and flushes until it is cancelled."""
+        """Checks for outages and pauses, and writes them to the journal, every STEP_S until it is cancelled."""
         try:
             while True:
                 self.look(is_store_failing())
@@ -80,7 +81,7 @@ class FaultRecorder:
                 self.note(faults.CACHE_LOST, name, now_ms)
 
     def flush(self) -> None:
-        """Hands over what has been noted."""
+        """Hands the noted faults to the journal."""
         if self._tell is not None and self._pending:
             pending, self._pending = self._pending, []
             self._tell(faults.merge_faults(pending))
@@ -91,7 +92,7 @@ class FaultRecorder:
             self._pending.append(self._build(kind, subject, from_ms, shard))
 
     def note_restart(self, nonempty: Iterable[Queue], last_ms: int) -> None:
-        """Notes that this standalone node has to fill these queues. `last_ms`: when the one before it last ran."""
+        """Notes that this standalone node has to fill these queues. `last_ms` is when the previous server last ran."""
         if self._tell is None:
             return
         self._restarted, now_ms = set(map(shard_of, nonempty)), self.clock.now_ms()
@@ -117,7 +118,7 @@ class FaultRecorder:
 
     def note_uncached(self, queue: Queue, began_ms: int, sent_ms: int, is_lost: bool) -> None:
         """Notes that since `began_ms` messages have been read from the store for want of a cache, one of them sent at
-        `sent_ms`. `is_lost`: this is known to be no first fill."""
+        `sent_ms`. `is_lost` says that the shard is known to have been cached before."""
         if self._tell is None or (shard := shard_of(queue)) in self._restarted:
             return
         if cause := self._find_move(shard):

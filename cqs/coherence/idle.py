@@ -1,11 +1,13 @@
-"""On a standalone node an idle queue, one that is empty and not in use, has no shard and no entry here.
+"""Keeps idle queues, which are empty and not in use, out of the cache, so that they take no memory there.
+
+Only a standalone node, one outside a cluster, does this. "Shard" here means a queue's state in the cache.
 
     start: the store has no messages of it ──► idle ── before a write: an empty shard ──► active ◄── start: it has some
     created, purged ─────────────────────────►  ▲                                           │
                                                 └──── empty and unwritten for IDLE_S ───────┘
 
-Only this node writes to its store, so it knows that an idle queue is empty: a receive or a count needs neither a fill
-nor the fallback. Writes wait until the shard is ready. One that went ahead could be missed by it:
+Only this node writes to its store, so it knows that an idle queue is empty: a receive or a count need not read the
+store. Writes wait until the shard is ready. Otherwise the new shard could miss a message:
 
     send A                          send B, without waiting
     ──────                          ───────────────────────
@@ -35,7 +37,8 @@ from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 
 IDLE_S = RESERVATION_MS / 1_000
-"""As long as anything lasts that an empty shard remembers: tombstones, rate windows, reservations of keys."""
+"""How long a queue must be empty and unwritten to become idle. Nothing that an empty shard remembers lasts longer:
+tombstones, rate windows, reservations of keys."""
 DROPPED_AT_ONCE = 500
 _EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
@@ -57,7 +60,7 @@ class IdleQueues:
         """Active shards that were written to since the last `evict`. Before a write to any other, call `activate`."""
         self._active: set[Shard] | None = None
         self._empty: set[Shard] = set()
-        """Those that the last `evict` found empty."""
+        """The shards that the last `evict` found empty."""
         self._locks: WeakValueDictionary[Shard, asyncio.Lock] = WeakValueDictionary()
 
     def __contains__(self, shard: Shard) -> bool:
@@ -109,8 +112,7 @@ class IdleQueues:
         self.epochs.forget(shard)
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        """Returns the cache's summary of each shard. That of an idle queue counts as ready and empty, without an
-        epoch."""
+        """Returns the cache's summary of each shard. An idle queue counts as ready and empty, without an epoch."""
         summaries = await self.cache.survey(shards)
         return [
             _EMPTY if summary and shard in self else summary for shard, summary in zip(shards, summaries, strict=True)

@@ -1,4 +1,4 @@
-"""This node's waiting receives by shard, as the cache's wake-ups address them."""
+"""Lets the cache wake this node's long polls. The cache names a shard, while the waiting receives are kept by queue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Makes a private cache unavailable while its node may not serve (`cqs.cluster.exclusion`).
+"""Makes a private cache unavailable while its node may not serve (`cqs.cluster.exclusion`). A cache is private if no
+other node shares it, so it misses the changes of a node that serves in this one's place.
 
 Calls that were under way when the node was paused then end as on a node that is cut off from Redis. A send or a delete
 leaves a dirty mark, which warns the node that serves now, and background work finds nothing to do.

@@ -1,5 +1,8 @@
 """All queues, in memory: a name resolves to a queue without a store read.
 
+A queue can also be found by its uid, which is drawn at its creation, or by a storage id, under which one shard's
+messages are stored until the next purge.
+
 In embedded mode the registry is loaded once and is authoritative, since only this process changes queues. With several
 nodes the same calls (`put`, `discard`) also apply changes read from the store.
 
@@ -62,6 +65,7 @@ class Registry:
         return [*self._by_uid.values(), *further]
 
     def list_with_layout(self) -> list[Queue]:
+        """Returns the queues that have a layout, which describes their shards."""
         return [self._by_uid[uid] for uid in self._with_layout]
 
     def get(self, key: QueueName) -> Queue | None:

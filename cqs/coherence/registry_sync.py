@@ -1,5 +1,8 @@
 """Keeps this node's registry of queues in step with the other nodes.
 
+The registry is the node's copy of all queues in memory. An announcement is a notice to all nodes, passed through the
+store. Each change gives a queue a new version, and each purge a new generation, whose messages are stored apart.
+
     node A                                  store                     node B
     ──────                                  ─────                     ──────
     store.save (version 4) ═════════════════► 4
@@ -85,7 +88,7 @@ class RegistrySync:
         self._synced_s = float("-inf")
         """When the last read of announcements began that has been applied, by the monotonic clock."""
         self._read_s: dict[QueueName, float] = {}
-        """The same for single queues that were read since."""
+        """When the last read of each queue began, for the queues that were read after `_synced_s`."""
         self._expected: dict[str, float] = {}
         """Subjects of changes that were announced beforehand, and until when to look for them."""
 
@@ -160,8 +163,8 @@ class RegistrySync:
             await self.clock.sleep(SYNC_MS / 1_000)
 
     async def check_not_purged(self, queue: Queue) -> None:
-        """Checks after a send that it did not go to a purged generation. Raises ServiceUnavailable if it did, and as
-        `reread`."""
+        """Checks after a send that it did not go to a purged generation. Raises ServiceUnavailable if it did, and
+        QueueDoesNotExist if the queue is gone."""
         if (await self.reread(queue)).storage_id != queue.storage_id:
             raise ServiceUnavailable(f"{queue.name} was purged while this was sent. Send it again.")
 
@@ -281,8 +284,8 @@ class RegistrySync:
                         await self.cache.redelay(shard, found.settings.delay_ms)
 
     async def forget(self, queue: Queue) -> bool:
-        """Removes a deleted queue from this node: ends its waiting receives and frees its memory. Returns as
-        `drop_cached`."""
+        """Removes a deleted queue from this node: ends its waiting receives and frees its memory. Returns False if the
+        cache may still hold its messages."""
         self.registry.discard(queue)
         self.waiters.end_queue(queue.uid)
         self.on_queue_gone()
@@ -293,9 +296,9 @@ class RegistrySync:
         return is_dropped
 
     async def drop_cached(self, queue: Queue) -> bool:
-        """Frees the cache of a generation that no queue refers to any more. Never raises. Returns False if it may still
-        be there, for nodes that have not received the announcement; or the one before it may, if that was purged just
-        now."""
+        """Frees the cache of a generation that no queue refers to any more. Never raises. Returns False if nodes that
+        have not received the announcement may still find this generation in the cache, or the previous one if that was
+        purged just now."""
         is_dropped = True
         for shard in queue.list_shards():
             try:

@@ -1,4 +1,4 @@
-"""Undoes a take whose messages are not delivered."""
+"""Undoes a receive that has taken (hidden) messages and does not deliver them, for example because its client left."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Releases:
     """Whether the leases of standard queues are stored, too."""
 
     async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
-        """Makes the messages ready again in their old position, without counting the receive. With an attempt id they
-        stay hidden, since its retry may hold them by now:
+        """Makes the messages ready again in their old position, without counting the receive. With an attempt id
+        (ReceiveRequestAttemptId) they stay hidden, since its retry may hold them by now:
 
             receive, attempt x                     the same, retried when the connection broke
             ──────────────────                     ───────────────────────────────────────────

@@ -4,12 +4,14 @@
     ───── here ─────
     stores, Redis           Message(SEALED_BODY, one attribute with the ciphertext of these four, …)
 
-So the code above knows only plain messages, and that below keeps a sealed one like any other. A ciphertext is bound to
-its shard's storage id and its address; a move passes here in both directions, and is sealed for its new place.
+So the code above knows only plain messages, and the code below keeps a sealed (encrypted) message like any other. A
+ciphertext is bound to the message's place: the storage id of its shard, and its address (id) there. So a moved message
+is decrypted, and sealed again for its new place.
 
-A message that does not decrypt, or names a key that was never stored, is damaged (`cqs.coherence.damaged`). One whose
-key this server can't unwrap is not: its read fails. A key is stored before its first use, but after a partition it can
-reach other data centres long after its messages. So it counts as never stored only if none of them has it.
+A message that does not decrypt, or names a key that was never stored, is damaged (`cqs.coherence.damaged`). A message
+whose key this server can't unwrap is not damaged: its read fails. A key is stored before its first use, but after a
+partition it can reach other data centres long after its messages. So it counts as never stored only if none of them has
+it.
 """
 
 from __future__ import annotations
@@ -83,8 +85,9 @@ class Sealing:
 
 
 def build_message_check(master: Cipher, stored: Identities) -> Callable[[int, Message], bool]:
-    """Returns a function of a storage id and a message in a copy of the store, which says whether that is sound. A
-    message whose data key the master key does not decrypt passes if that key is stored."""
+    """Returns a function that checks a message in a copy of the store. Given a storage id and the message, it returns
+    False if the message does not decrypt. A message whose data key the master key does not decrypt passes if that key
+    is stored."""
     keys, key_ids = KeyRing(master=master), {key.key_id for key in stored.data_keys}
     keys.unwrap(stored)
 
@@ -130,8 +133,8 @@ class _SealedStore:
     everywhere: GlobalStore | None
     read_sealed: Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
     heads_in_doubt: dict[frozenset[int], bytes] = field(default_factory=dict)
-    """By the new addresses of a move whose outcome is unknown. It is repeated with the same data key, since Cassandra
-    would merge the checksum of one attempt with the ciphertext of the other."""
+    """The ciphertext header of each move whose outcome is unknown, by the move's new addresses. The move is repeated
+    with the same data key, since Cassandra would merge the checksum of one attempt with the ciphertext of the other."""
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
         if not self.keys.can_encrypt:
@@ -183,7 +186,7 @@ class _SealedStore:
             return self._unseal_all(queue.storage_id, stored, await self._load_keys(stored))
 
     async def _load_keys(self, stored: Sequence[Message]) -> set[str]:
-        """Loads the keys that these messages name. Returns the ids that are those of no key."""
+        """Loads the keys that these messages name. Returns the key ids that were never stored."""
         absent = {read_key_id(one.attributes[0].value) for one in stored if _is_sealed(one)} - await self.keys.load()
         if any(absent) and self.everywhere is not None:
             absent -= await self.everywhere.list_data_key_ids()

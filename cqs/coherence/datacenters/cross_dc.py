@@ -1,5 +1,7 @@
-"""The work of each heartbeat where several data centres share the store: learn which homes moved, and pass messages
-sent here on to the data centre that is their queue's home.
+"""Gets messages that were sent in one data centre into the cache of another.
+
+Only one data centre, the queue's home, serves it from its cache. At each heartbeat, a node learns which homes have
+moved, and announces the messages that it accepted for a home elsewhere.
 
     dc2, not home                        store, replicated                   dc1, home
     ─────────────                        ─────────────────                   ─────────
@@ -8,9 +10,9 @@ sent here on to the data centre that is their queue's home.
                                                                              not replicated yet: try at each heartbeat
                                                                              for REPLICATION_MS; then the sweep has it
 
-If dc1 dies before a message that it acknowledged has replicated, the message reappears when dc1 returns. A fill in dc2
-has missed it by then; the sweep finds it (`cqs.coherence.recovery.sweep`). The sweep also covers announcements that a
-node died before sending.
+If dc1 dies before a message that it acknowledged has replicated, the message reappears when dc1 returns. By then dc2
+has filled its cache without it. The sweep, a slow scan for stored messages that the cache lacks, finds it
+(`cqs.coherence.recovery.sweep`). The sweep also covers announcements that a node died before sending.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from cqs.store.coordination import Announcement
 from cqs.util.tasks import report_failure
 
 SENT = "addresses sent"
-"""A kind of announcement; nodes of other versions read it."""
+"""The kind of announcement that lists messages sent outside their home. Nodes of other versions read it."""
 BATCH = 500
 REPLICATION_MS = 60_000
 

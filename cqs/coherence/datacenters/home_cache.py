@@ -1,4 +1,7 @@
-"""The cache of one of several data centres: a shard whose home is elsewhere is absent here.
+"""Keeps a data centre's cache from serving the shards of another.
+
+A shard's home is the one data centre that serves it from its cache. A mark is a record in the store that warns nodes
+that their cache has missed a change. What a call does depends on the home:
 
     home here      ──► the cache
     being moved    ──► delivers nothing: filled when the former home has stopped

@@ -1,4 +1,7 @@
-"""Fences puts by the shard's epoch: what was read from the store before the shard was refilled is rejected.
+"""Keeps a late write to the cache (a put) from bringing back a deleted message.
+
+Each fill of a shard from the store has a random id, its epoch. A put carries the epoch that its node knew before it
+used the store. This is the fence: the cache rejects the put if the shard was filled again since.
 
     node A                        cache                    node B                       without the fence
     ──────                        ─────                    ──────
@@ -35,7 +38,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 
 UNKNOWN = 0
-"""No shard has this epoch."""
+"""Stands for an epoch that is not known. No shard has it."""
 STALE_S = TOMBSTONE_MS / 2_000
 """An epoch observed longer ago proves nothing: a shard keeps tombstones of removed messages for TOMBSTONE_MS."""
 _SHARDS_MAX = 100_000
@@ -89,8 +92,8 @@ class Epochs:
         self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, is_repeat: bool = False
     ) -> Residency:
         """Puts messages that were read from or written to the store after `observed`. If the shard's epoch differs,
-        puts what the store has of them now, with their current leases. `is_repeat`: they have probably been put before.
-        Idempotent. Raises CacheUnavailable, StoreUnavailable."""
+        puts what the store has of them now, with their current leases. `is_repeat` says that they have probably been
+        put before. Idempotent. Raises CacheUnavailable, StoreUnavailable."""
         shard = shard_of(queue)
         window = 0 if is_repeat else self.windows.choose_size(queue, bool(entries and entries[0].group))
         for tries in range(_TRIES):

@@ -1,4 +1,5 @@
-"""Fills a shard of the cache from the store. Its residency is the CQS paper's Q.STATE:
+"""Fills a shard of the cache, which means loading its messages from the store. The shard's residency says how far that
+has got (the CQS paper's Q.STATE):
 
     absent ──begin_fill──► Initializing ──last page──► ready
        ▲                                                 │
@@ -8,13 +9,14 @@ A shard is filled at its first use, and unasked only if its queue is active (`cq
 shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
 
 A fill reads ids, times and leases, but no bodies: those are read when a message is received. Leases keep messages in
-flight hidden until their own time, with their receive counts. A deep queue is ready as soon as its head is in, and is
-then topped up (`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits, since its turns and keys need
-it all. After a takeover it too is ready with its head, once its limits know all messages that are in flight.
+flight hidden until their own time, with their receive counts. A deep queue is ready as soon as its first messages, its
+head, are loaded. Top-ups load the rest later (`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits,
+since its turns and keys need it all. After a pair's standby has taken over, a pool too is ready with its head, once its
+limits know all messages that are in flight.
 
-Where several data centres share the store, a fill moves a queue's home to its data centre (`cqs.cluster.homes`). It
-misses messages that the other data centre acknowledged but had not replicated when it died. They reappear when that
-data centre returns, and then the sweep finds them.
+Where several data centres share the store, a fill makes its own data centre the queue's home, the one that serves it
+(`cqs.cluster.homes`). It misses messages that the other data centre acknowledged but had not replicated when it died.
+They reappear when that data centre returns, and then the sweep finds them.
 """
 
 from __future__ import annotations
@@ -123,7 +125,7 @@ class Filler:
 
     async def reload(self, queue: Queue) -> None:
         """Brings back stored messages that a shard lacks: a standalone node refills it, and in a cluster the sweep's
-        next pass looks at it. Raises as `fill`."""
+        next pass looks at it. Raises CacheUnavailable, StoreUnavailable."""
         await self.activity.mark(queue)
         if self.cluster.is_standalone:
             await self.idle.activate(queue)
@@ -169,7 +171,8 @@ class Filler:
     async def refill_all(self, *, is_waiting: bool = True, last_run_ms: int = 0) -> None:
         """Drops every shard at the start of a standalone node, and fills those of queues that hold messages; the others
         are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all are
-        filled in the background. `last_run_ms`: as in `ClockGuard`. Raises StoreUnavailable, OutcomeUnknown."""
+        filled in the background. `last_run_ms` is when the previous server last ran, or 0. Raises StoreUnavailable,
+        OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
         found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
@@ -220,7 +223,7 @@ class Filler:
         return self.cluster.locate(shard_of(queue)) not in self.cluster.low_on_memory()
 
     def start_lost(self, lost: Sequence[Queue]) -> None:
-        """Runs `fill_lost` in the background for those that have room, unless it is running."""
+        """Runs `fill_lost` in the background for the queues whose cache server has room, unless it is running."""
         wanted = list(filter(self.has_room, lost))
         if wanted:
             self.background.start_in_turn("fill what the cache has lost", lambda: self.fill_lost(wanted))

@@ -1,4 +1,7 @@
-"""Copies messages from the store into a shard, for its fill and for each top-up. It reads no contents.
+"""Copies messages from the store into a shard of the cache.
+
+The first load of a shard is its fill. If the shard is deep, the cache holds only a window of its first messages. The
+rest is its overflow, from which later loads, called top-ups, take more. A load reads no contents.
 
 scan ──► not expired, not in the cache ──► FIFO: confirmed, sorted ──► while there is room ──► cache.fill
                                                                              │
@@ -40,8 +43,8 @@ PASSED_MAX = 50_000
 
 @dataclass(kw_only=True)
 class Load:
-    """Holds the progress of one fill or top-up. `token` is the epoch of a fill, or a top-up's token. Without an
-    `overflow`, all messages are loaded."""
+    """Holds the progress of one fill or top-up. `token` is the id that the cache gave this load. Without an `overflow`,
+    all messages are loaded."""
 
     queue: Queue
     token: int
@@ -54,9 +57,10 @@ class Load:
     passed: int = 0
     notes: Notes = field(init=False)
     ready_by_tenant: dict[str, int] | None = None
-    """None unless the window is full and blocked."""
+    """How many ready messages each of a pool's tenants has in the window. It is None unless the window is full, and all
+    its tenants are paused or at a limit."""
     rest: Overflow | None = None
-    """What it has left in the store, once it is done."""
+    """The overflow that the finished load has left in the store, or None if it left nothing."""
 
     def __post_init__(self) -> None:
         self.notes = Notes() if self.overflow is None else self.overflow.notes
@@ -79,7 +83,7 @@ class Load:
         self.passed += 1
 
     def build_rest(self, start: int) -> Overflow | None:
-        """Returns what is left if the store has been read up to `start`."""
+        """Returns the overflow that remains once the store has been read up to the address `start`, or None."""
         if self.overflow is not None and start < ids.END:
             return Overflow(start=start, count=self.overflow.count - self.expired, notes=self.notes)
         if (deferred := self.notes.deferred) is None:
@@ -131,7 +135,8 @@ class Loader:
         return True
 
     async def _choose(self, load: Load, window: Window, entries: list[Entry]) -> tuple[list[Entry], Sequence[Entry]]:
-        """Returns the entries to load now, and those from the first on that did not fit. The others are deferred."""
+        """Returns the entries to load now, and the tail that begins with the first entry that did not fit. The others
+        are deferred."""
         queue, cached = load.queue, window.cached
         load.notes = replace(load.notes, has_groups=any(entry.group for entry in entries))
         room, size = self.windows.measure_room(queue, window, load.notes.has_groups)
@@ -189,8 +194,8 @@ class Loader:
 
     async def _read_batch(self, load: Load, batches: AsyncIterator[Batch]) -> Batch | None:
         """Returns the next batch, or None at the end. Renews the hold on the shard while a page is slow, such as one
-        behind many tombstones. Otherwise this load would lose the shard, and so would the next one. If it has, its
-        token is cleared."""
+        behind many tombstones. Otherwise this load would lose the shard, and so would the next one. If the shard is
+        lost anyway, the load's token is cleared."""
         reading = asyncio.ensure_future(_read_next(batches))
         try:
             while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:

@@ -1,4 +1,6 @@
-"""Sorts a scan of a FIFO shard, which comes by address, by sequence.
+"""Puts a FIFO shard's stored messages into delivery order while they are being read.
+
+The store returns messages by address, their time-ordered id, but they must be delivered by sequence number.
 
 A message gets its address first and its sequence later, and both begin with a time. So once a scan has reached the
 addresses of time t, it has seen every message whose sequence is from before t.
@@ -17,7 +19,8 @@ from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.interface import Stored
 
 WAITING_MAX = 20_000
-"""Messages wait for as long as the clock that gave their sequence was ahead. Those beyond are left to another scan."""
+"""The most messages that wait to be sorted; any more are left to another scan. A message waits for as long as the clock
+that gave its sequence number was ahead."""
 
 
 class Batch(NamedTuple):

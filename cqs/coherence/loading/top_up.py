@@ -1,11 +1,15 @@
-"""Tops up the window of a partial shard from the store, and counts its overflow (`cqs.cache.overflow`).
+"""Loads more of a deep shard from the store as receives empty the cache. Each such load is a top-up.
+
+The cache holds only the shard's first messages, its window. The rest, its overflow, is only in the store
+(`cqs.cache.overflow`). A shard with an overflow is partial; any other is whole.
 
     a take finds the window low ──┐                           ┌─► the store has more: the overflow starts further on
                                   ├─► room? ──► one node loads ┤
     each second, through `reveal` ┘                           └─► it has no more: the shard is whole
 
-Top-ups make one pass along the store. A pass that has deferred messages is followed by another from the first of them,
-once one is due and all that was sent before that time is loaded. Passes are further apart the more they defer.
+Top-ups make one pass along the store. A pass may defer (leave out) messages that can't be delivered yet. Another pass
+then starts from the first of them, once one is due and all messages sent before that time are loaded. Passes are
+further apart the more they defer.
 
 The cache counts what joins and leaves the overflow. A fill does not know how much it leaves there, so one node then
 counts the store.

@@ -1,4 +1,5 @@
-"""How many of a shard's messages the cache holds; the others are its overflow (`cqs.cache.overflow`).
+"""Sizes a shard's window, the messages that the cache holds. The others, its overflow, are only in the store
+(`cqs.cache.overflow`).
 
 A window has at most `size` ready messages. Pools and fair queues can give turns only to what the cache has, so their
 windows end only with its memory. That also holds for delayed messages.
@@ -17,8 +18,8 @@ from cqs.sharding.shard import shard_of
 
 UNLIMITED = 1 << 40
 SETTLE_S = 60.0
-"""An older node does not record the highest sequence that it puts. So no put begins an overflow for this long after
-one was seen: a repair may still have to put a FIFO message in front of that node's."""
+"""How long no send begins an overflow after a node of an older version was seen. Such a node does not record the
+highest sequence number that it caches, and a repair may still have to put a FIFO message before that node's."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -33,7 +34,7 @@ class Windows:
 
     @property
     def is_on(self) -> bool:
-        """Whether all nodes that share the cache know windows."""
+        """Whether all nodes that share the cache support windows."""
         others = self.cluster.membership.others
         return not others or all([WINDOWS.name in node.features for node in others])
 
@@ -55,7 +56,7 @@ class Windows:
         return max(0, limit - held), size
 
     async def read(self, queue: Queue) -> Window | None:
-        """Returns the shard's window, or None if the shard is not partial. Raises CacheUnavailable."""
+        """Returns the shard's window, or None if the shard has no overflow. Raises CacheUnavailable."""
         (summary,) = await self.cache.survey([shard_of(queue)])
         return None if summary is None else summary.window
 

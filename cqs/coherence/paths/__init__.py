@@ -1,1 +1,2 @@
-"""What the service calls to change or take messages. Each path orders its calls to the store and the cache."""
+"""The operations with which the service sends, receives, deletes and moves messages. Each path orders its calls to the
+store and the cache."""

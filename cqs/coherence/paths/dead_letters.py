@@ -1,8 +1,9 @@
 """Turns messages into dead letters: those received too often, rejected by a worker, or expired.
 
 A dead letter keeps its id and its past receives: ReceiveMessage reports the total over all queues (SQS), while a
-queue's maximum counts only its own. It gets a new address, since an address is never reused. From a standard queue it
-keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what expires.
+queue's maximum counts only its own. It gets a new address (its key in the store), since an address is never reused.
+From a standard queue it keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what
+expires.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ from cqs.store.interface import Move, Store
 @dataclass(eq=False, kw_only=True)
 class DeadLetters:
     """Moves messages to a dead-letter queue, with their ids and past receives. Methods hold a few bodies at a time, and
-    raise as `Transfer.move`; a part may have moved then."""
+    raise CacheUnavailable, StoreUnavailable, or QueueDoesNotExist or TargetGone if the target was deleted or purged.
+    Some messages may have moved then."""
 
     clock: Clock
     addresses: Addresses

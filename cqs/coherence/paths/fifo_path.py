@@ -1,4 +1,8 @@
-"""A send to a FIFO queue: the write path, after a claim to each message's deduplication id."""
+"""Carries out sends to FIFO queues.
+
+A send first claims each message's deduplication id in the store. The claim returns a new sequence number, or the
+earlier message with that id. New messages are then stored and cached like any others. If the cache misses one, the node
+writes a mark to the store, which stops the queue's deliveries on all nodes until the cache is repaired."""
 
 from __future__ import annotations
 
@@ -57,9 +61,9 @@ class FifoPath:
     async def append_all(
         self, parts: Sequence[tuple[Queue, Sequence[Message], Sequence[Wanted]]], window_ms: int
     ) -> list[Claim]:
-        """Claims each message's deduplication id, which also assigns its sequence number, and adds those that are no
-        duplicates as `WritePath.append_all` does. Returns the claim of each. A message sent after this returns never
-        overtakes them:
+        """Claims each message's deduplication id, which also assigns its sequence number, and stores and caches the
+        messages that are no duplicates. Returns the claim of each. A message sent after this returns never overtakes
+        them:
 
             node A                                     store           node B
             ──────                                     ─────           ──────

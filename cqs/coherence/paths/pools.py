@@ -1,4 +1,7 @@
-"""What only pools do with store and cache: keyed sends, requeues and cancels.
+"""Carries out the operations that only pools (queues whose tenants take turns) have: keyed sends, requeues and cancels.
+
+A key is a name that only one message of a group may hold, so a second send with that key adds nothing. A requeue delays
+a received message for another try. A cancel deletes a message that is not in flight.
 
 A key is reserved in the cache before the append, and a repeat is answered only with a message that the store has:
 
@@ -9,8 +12,8 @@ A key is reserved in the cache before the append, and a repeat is answered only 
     store.append(m) ══ durable
                                                                the store has m: answers with m's id
 
-Had A died before its append, B would take the key over once m's address is ABANDONED_MS old. If the cache is lost
-between a reservation and its append, both messages may be stored.
+Had A died before its append, B would take the key over once m's address, its time-ordered id, is ABANDONED_MS old. If
+the cache is lost between a reservation and its append, both messages may be stored.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store
 
 WAIT_S, PAUSE_S = 2.0, 0.02
-"""For a ready cache or another sender's append: in all, and between two looks."""
+"""How long a call waits for a ready cache or another sender's append, and the pause between two checks."""
 ABANDONED_MS = 10_000
 CANCEL_HOLD_MS = 30_000
 """A message that is being cancelled stays hidden this long, and returns if its delete fails."""
@@ -49,8 +52,8 @@ _REQUEUE_UNCONFIRMED = "The requeue was stored, but the cache did not confirm it
 
 @dataclass(eq=False, kw_only=True)
 class Pools:
-    """Carries out keyed sends, requeues and cancels on pools. Methods raise as those of `WritePath`, and
-    ServiceUnavailable if they need a ready cache and there is none."""
+    """Carries out keyed sends, requeues and cancels on pools. Methods raise StoreUnavailable if nothing was changed,
+    OutcomeUnknown if that is not known, and ServiceUnavailable if they need a ready cache and there is none."""
 
     clock: Clock
     store: Store
@@ -67,8 +70,8 @@ class Pools:
     async def append(
         self, queue: Queue, messages: Sequence[Message], successors: Collection[int] = ()
     ) -> list[Message | None]:
-        """Appends the messages whose key is free, or that have none. Returns for each the stored message that stands
-        for it: itself, the one that has its key, or None if that one's send is still under way. The messages whose
+        """Appends the messages whose key is free, or that have none. For each message it returns the message itself if
+        that was stored, else the holder of its key, or None if the holder's send is still under way. The messages whose
         addresses are `successors` take their key from one that has been received."""
         keyed = [one for one in messages if unpack_digest(one.sequence)]
         fresh = [one for one in messages if not unpack_digest(one.sequence)]
@@ -96,8 +99,8 @@ class Pools:
         return [results.get(one.address) for one in messages]
 
     async def append_copy(self, queue: Queue, message: Message, replaced: int) -> None:
-        """Appends a message whoever has its key, as a move does. It gets the key if that is free, or belongs to the
-        address `replaced` (0 = none); if the append fails then, the key is free."""
+        """Appends a message even if another holds its key, as a move does. It gets the key if that is free, or belongs
+        to the address `replaced` (0 = none); if the append fails then, the key is free."""
         if not replaced or await self._append_owners(queue, [message], [replaced], []) != [message.address]:
             await self.write_path.append(queue, [message])
 
@@ -142,8 +145,8 @@ class Pools:
         return set(owners)
 
     async def reserve_keys(self, queue: Queue, claims: Sequence[KeyClaim], *, is_acting: bool = True) -> list[int]:
-        """Reserves keys once the cache has the whole pool, and returns the address that owns each. Unless `is_acting`,
-        the queue's home stays where it is."""
+        """Reserves keys once the cache has the whole pool, and returns the address that owns each. Only with
+        `is_acting` may this data centre take the queue over from another."""
         if shard_of(queue) not in self.idle.written:
             await self.idle.activate(queue)
         is_loading = self.filler.cluster.election is not None  # The whole pool fits, and is on its way.
@@ -181,9 +184,9 @@ class Pools:
         await self.reserve_keys(queue, [KeyClaim(None, 0)], is_acting=is_acting)
 
     async def requeue(self, queue: Queue, ticket: Ticket, until_ms: int, is_counted: bool) -> Outcome:
-        """Ends a lease that the caller has fenced, and delays its message; durable when it returns. The store comes
-        first (`cqs.coherence.paths.lease_path`). Where the cache does not know the message, the store's leases
-        decide."""
+        """Ends a lease that the caller has checked and extended, and delays its message; durable when it returns. The
+        store comes first (`cqs.coherence.paths.lease_path`). Where the cache does not know the message, the store's
+        leases decide."""
         (entry,) = await self.write_path.updates.look_up(queue, [ticket.address])
         if entry is None:
             return await self.fallback.hide(queue, ticket, until_ms, partial(to_requeued_lease, is_counted=is_counted))
@@ -215,8 +218,8 @@ class Pools:
         return outcome
 
     async def cancel(self, queue: Queue, addresses: Sequence[int]) -> list[Outcome]:
-        """Deletes the messages that are not in flight (those are STALE). Each is hidden first, so that no receive takes
-        it while its delete is on its way to the store. Also raises CacheUnavailable."""
+        """Deletes the messages that are not in flight, and returns STALE for those that are. Each message is hidden
+        first, so that no receive takes it while its delete is on its way to the store. Also raises CacheUnavailable."""
         await self.wait_until_ready(queue, is_acting=True)
         until_ms = self.clock.now_ms() + CANCEL_HOLD_MS
         outcomes = [await self.cache.postpone(shard_of(queue), Ticket(one, 0), until_ms) for one in addresses]

@@ -1,4 +1,5 @@
-"""Single delivery: deletes messages before they are delivered, so that no two pops ever return the same one.
+"""Implements single delivery through pops. A pop is a receive that deletes its messages before it returns them, and no
+two pops ever return the same message.
 
     take ──► read, register ──► store.delete ══► still this node's cache? ──► cache.remove ──► deliver what it knew
       ▲              │           durable here                │                     │
@@ -16,14 +17,14 @@ The store can't tell who deleted a message, so the cache decides: only one remov
     delivers nothing
 
 The same holds if A is paused past its lease, and whoever removes first. A remove that is repeated finds nothing. Since
-the delete comes first, no later fill finds the message. What an earlier page of a fill, a late put or a server with old
-data brings back is not in the store, which every pop reads after its take. A pop that read it before the delete is kept
-off by the tombstone, and gives up after LEASE_MS, before that expires (unless the shard has seen so many deletes
-meanwhile that it sheds tombstones early).
+the delete comes first, no later fill finds the message. An earlier page of a fill, a late put or a server with old data
+may bring it back into the cache. So every pop checks after its take that the store still has the message. A pop that
+read it before the delete is kept off by the tombstone, and gives up after LEASE_MS, before that expires (unless the
+shard has seen so many deletes meanwhile that it sheds tombstones early).
 
-A shard's former place may still answer, and know the message too. So after its delete a node checks that the shard
-can't have been filled elsewhere yet: it holds its lease on the list of servers, and every data centre names this one as
-the home. For the same reason nothing is popped from the store alone.
+The cache server that a shard has left may still answer, and know the message too. So after its delete a node checks
+that the shard can't have been filled elsewhere yet: it holds its lease on the list of servers, and every data centre
+names this one as the home. For the same reason nothing is popped from the store alone.
 """
 
 from __future__ import annotations
@@ -60,8 +61,8 @@ _log = structlog.get_logger("cqs.pop")
 @dataclass(eq=False, kw_only=True)
 class PopPath:
     """Deletes messages before a receive returns them, so that each is delivered at most once. The listener hears of a
-    pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both. What a pop releases lacks
-    that mark. `began_s` is from before the take, by the monotonic clock."""
+    pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both. Messages that a pop
+    releases lack that mark. `began_s` is from before the take, by the monotonic clock."""
 
     clock: Clock
     store: Store
@@ -87,10 +88,10 @@ class PopPath:
         return nullcontext() if self.cluster.router is None else self.cluster.router.pin()
 
     async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
-        """Hides the next messages for a pop, as `ReadPath.take` does, but never from the store. A node without its
-        lease takes nothing: releasing the messages would wake its waiting receives, which would take them again.
-        Neither does a node that has just failed to renew it: the lease may end during the delete, and the messages
-        would be lost."""
+        """Hides the next messages for a pop, and returns them. It takes only from the cache, never from the store. A
+        node without its lease on the list of cache servers takes nothing: releasing the messages would wake its waiting
+        receives, which would take them again. Neither does a node that has just failed to renew it: the lease may end
+        during the delete, and the messages would be lost."""
         router = self.cluster.router
         if router is not None and (router.is_store_failing or not router.is_leased):
             self.cluster.membership.check_serving()

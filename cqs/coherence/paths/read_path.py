@@ -1,5 +1,7 @@
 """Takes messages for a receive: from the cache while it can be trusted, otherwise from the store.
 
+To take a message is to choose and hide it. Its lease records until when it is hidden.
+
     take ──► check against the store, if the cache is suspect ──► bodies (cache, else store) ──► store the leases
       ▲                                                                                                │
       └───────────────── release: the client is gone, or the store failed; not counted ◄───────────────┘
@@ -77,11 +79,11 @@ class ReadPath:
     async def take(
         self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
     ) -> Taken | FromStore:
-        """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
-        expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
-        `is_cache_only`: nothing is taken from the store. `may_give_up`: a take from the store may be given up for the
-        cache. That happens only once, since a cache that looks ready may refuse every take. Raises Deposed on a node
-        that may not serve."""
+        """Hides the next messages and returns them. If the result is a `Taken`, its messages must pass through `lease`
+        before they are delivered, and its expired messages are being deleted. A FIFO queue returns nothing while its
+        cache may lack a message. With `is_cache_only`, nothing is taken from the store. With `may_give_up`, a take from
+        the store may be given up for the cache. That happens only once, since a cache that looks ready may refuse every
+        take. Raises Deposed on a node that may not serve."""
         self.cluster.membership.check_serving()
         if self.deadlines.is_outdated():
             await self.deadlines.correct()
@@ -122,8 +124,9 @@ class ReadPath:
             raise ServiceUnavailable(refusal)
 
     async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:
-        """Returns whether an empty take has only found the window dry, and should be repeated; it then waits briefly
-        for a top-up. A client that receives until the first empty response then drains a deep queue."""
+        """Returns whether an empty take should be repeated, because the store has messages that are not in the cache
+        yet. It then waits briefly for them to be loaded. A client that receives until the first empty response then
+        drains a deep queue."""
         return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
     async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
@@ -131,9 +134,9 @@ class ReadPath:
         released. With an attempt id it raises ServiceUnavailable where it would otherwise leave a group locked.
 
         Leases are stored so that visibility timeouts and receive counts survive the loss of the cache. A standard
-        receive does not wait for the write, so messages received in the last 20 ms before a crash may be redelivered.
-        A FIFO receive waits, since order within a group depends on it. So does one of a marked shard, which other nodes
-        may be serving from the store; like them, it then reads whose lease is there
+        receive does not wait for the write, so messages received in the last 20 ms before a crash may be redelivered. A
+        FIFO receive waits, since order within a group depends on it. So does a receive from a shard that is marked as
+        dirty, which other nodes may be serving from the store; like them, it then reads whose lease is there
         (`cqs.coherence.recovery.fallback`).
         """
         self.deadlines.has_new_leases = True

@@ -1,6 +1,7 @@
 """Spreads the calls on a queue over its shards (`cqs.layout`). The write path and the read path see one shard each.
 
-A send goes to one shard (`cqs.sharding.routing`), and a receipt handle names its own. A receive is ZDMQ's pop:
+A send goes to one shard (`cqs.sharding.routing`), and a receipt handle names the shard of its message. A receive
+follows the ZDMQ paper:
 
     take from a shard that had messages ── none? ──► find_ready: which have some? ──► take from one of those
 
@@ -79,8 +80,9 @@ class ShardRouter:
         return None if number is None else queue.with_shard(number)
 
     async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:
-        """Returns the shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A
-        waiting request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
+        """Returns the shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell.
+        The other shards will wake a waiting request. A shard that would replay the request comes first, then
+        `woken_for`. Never raises."""
         shards = [queue.with_shard(number) for number in self.waiters.ready_shards.list_in_turn(queue)]
         active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
         try:
@@ -98,7 +100,7 @@ class ShardRouter:
         self.waiters.ready_shards.discard(shard)
 
     def record_empty(self, queue: Queue, is_sure: bool) -> None:
-        """Records that a long poll has asked all shards in vain. `is_sure`: each will wake this node."""
+        """Records that a long poll has asked all shards in vain. `is_sure` says that each shard will wake this node."""
         self.waiters.ready_shards.set_empty_s(queue, self.clock.monotonic_s() if is_sure else None)
 
     def _is_doubted(self, shard: Shard) -> bool:

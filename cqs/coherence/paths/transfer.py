@@ -1,14 +1,15 @@
-"""Moves messages from one queue to another, for a redrive or a move task.
+"""Moves messages from one queue to another, for dead-lettering or a move task.
 
     (FIFO target: sequences) ──► store.move ══► listener ──► cache: remove here, put there ──► wake
                                  decides
 
 `store.move` is the deciding step. It writes to the target first and then deletes from the source; a message that is
 already gone (deleted, or moved before a crash) is not moved. When its outcome is unknown, the same move with the same
-new addresses is retried until the outcome is known. What the cache does not confirm after that is repaired.
+new addresses (the messages' keys in the store) is retried until the outcome is known. What the cache does not confirm
+after that is repaired.
 
 The target is looked up in the store first, at each attempt, and by `store.move` again before anything leaves the
-source. A message moved to an old generation of the target would be lost:
+source. Each purge starts a new generation of a queue, and a message moved to an old generation would be lost:
 
     this node                        another node
     ─────────                        ────────────
@@ -62,7 +63,7 @@ HOLD_MS = 60_000
 
 class _Moved(NamedTuple):
     target: Queue
-    """As it was when the messages arrived."""
+    """The target queue as it was when the messages arrived."""
     epoch: ObservedEpoch
     arrived: list[Message]
 
@@ -88,7 +89,7 @@ class Transfer:
 
     def __post_init__(self) -> None:
         self.movers = asyncio.Semaphore(MOVERS_MAX)
-        """Held while contents are read and moved, which bounds their memory."""
+        """Limits concurrent moves, and so their memory. It is held while contents are read and moved."""
 
     async def take(self, source: Queue, request: TakeRequest) -> Taken:
         """Takes messages to be moved, only from a ready cache and without storing their leases. Expired ones are being
@@ -164,9 +165,9 @@ class Transfer:
         return arrived
 
     async def remove_moved(self, source: Queue) -> int:
-        """Removes from the cache of the source's shards what a node that died had already moved. Returns when the last
-        of the other messages in flight becomes visible (ms), 0 if there are none: that node may have taken them and
-        not moved them.
+        """Cleans up after a node that died during a move: removes the messages that it had moved from the source's
+        cache. Returns the time when the last of the other messages in flight becomes visible (ms), 0 if there are none:
+        that node may have taken them and not moved them.
 
         A message that a pop has just deleted looks the same, and a pop delivers only what its own remove finds. So
         such messages are kept hidden until they are gone, or until any pop of them has passed its own deadline:

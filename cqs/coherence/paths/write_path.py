@@ -5,8 +5,9 @@
 
 A crash between the two loses nothing: the next fill finds the message in the store. In the other order, a message could
 be delivered that a crash then un-sends. Once the store has a change, a cache failure is not an error, or clients would
-retry and duplicate their messages. The addresses become dirty instead, and are repaired later. So do those of an append
-whose outcome is unknown, which would otherwise wait in the store until their shard is refilled.
+retry and duplicate their messages. Instead, the messages' addresses (ids) are recorded as dirty, and the cache is
+repaired for them later. The same happens after an append whose outcome is unknown, whose messages would otherwise wait
+in the store until their shard is refilled.
 
 Receives that wait on this node are woken here; the cache notifies only the other nodes (`cqs.cache.wakeups`).
 """
@@ -68,8 +69,9 @@ class WritePath:
         self._puts = Coalescer()
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
-        """Returns addresses for new messages: in the common row while the cache serves the queue (`cqs.ids`). Raises
-        ServiceUnavailable if this node may not accept messages."""
+        """Returns addresses for new messages. While the cache serves the queue, they lie in the store's partition that
+        all nodes use at this time (the common row in `cqs.ids`). Raises ServiceUnavailable if this node may not accept
+        messages."""
         self.cluster.membership.check()
         shard = shard_of(queue)
         is_cached = shard in self.epochs and shard not in self.dirty
@@ -123,8 +125,9 @@ class WritePath:
                     await self.registry_sync.check_not_purged(queue)
 
     async def _put_together(self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch) -> bool:
-        """Adds stored FIFO messages to the cache, as `CacheUpdates.put` does. A cluster's FIFO sends claim their ids
-        one by one, but those that the store confirms together share a call to the cache."""
+        """Adds stored FIFO messages to the cache, and returns whether the shard was ready and confirmed them. A
+        cluster's FIFO sends claim their ids one by one, but those that the store confirms together share a call to the
+        cache."""
 
         def put(joined: Sequence[tuple[Entry, ObservedEpoch]]) -> Awaitable[bool]:
             oldest = min((observed for _, observed in joined), key=attrgetter("at_s"))

@@ -1,7 +1,8 @@
-"""BDQS's consistency hint (section IV): a receive takes a random one of the K oldest messages.
+"""Spreads receives over a queue's oldest messages while they are served from the store, with no cache to coordinate
+them. A receive takes a random one of the K oldest messages. K is the consistency hint of the BDQS paper (section IV).
 
-K is a trade-off. With K = 1, uncoordinated receivers (Return-From-Cassandra) all try to take the same message: best
-order, most collisions. A large K spreads them, at the cost of order. `auto`:
+K is a trade-off. With K = 1, uncoordinated receivers all try to take the same message: best order, most collisions. A
+large K spreads them, at the cost of order. The setting `auto` adapts K:
 
     a collision               K = SPREAD * rivals, unless it is more       in one step
     FALL_MS without one       K = K - 1                                    until K = 1
@@ -51,8 +52,8 @@ def _decay(spread: Spread, now_ms: int) -> int:
 
 
 def pick(k: int, present: int, count_max: int, rng: random.Random) -> list[int]:
-    """Returns which of `present` messages, oldest first, a take of up to `count_max` gets: each a random one of the K
-    oldest of those left. In order."""
+    """Chooses up to `count_max` of `present` messages, and returns their positions in order, with 0 for the oldest.
+    Each is drawn at random from the K oldest that are left."""
     left = list(range(min(present, k + count_max - 1)))
     return sorted(left.pop(rng.randrange(min(k, len(left)))) for _ in range(min(count_max, present)))
 

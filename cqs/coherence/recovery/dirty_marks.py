@@ -1,4 +1,7 @@
-"""Dirty marks: records in the store that warn all nodes that a cache did not confirm something to one of them.
+"""Warns all nodes that a shard's cache may be wrong.
+
+When the cache does not confirm a change, the node writes a record called a dirty mark to the store. While a shard is
+marked, its cache is suspect: every node checks messages against the store before it delivers them.
 
     node A                                 store                         node B
     ──────                                 ─────                         ──────
@@ -34,9 +37,10 @@ marks within LEASE_S, which is sooner than it can be declared dead; a mark that 
     wakes, deletes m: "covered"                                          m … trusts the cache: m is delivered
                                            without the read
 
-There is one mark per node, shard and outage. It covers the addresses of the next COVER_MS, and all old ones once it is
-widened, so an outage costs a write or two instead of one per message. It stays until nothing is dirty and no message
-that this node delivered from the store is hidden any more, since other nodes find such messages ready in the cache.
+There is one mark per node, shard and outage. It covers the addresses (time-ordered message ids) of the next COVER_MS,
+and all old ones once it is widened, so an outage costs a write or two instead of one per message. It stays until
+nothing is dirty and no message that this node delivered from the store is hidden any more, since other nodes find such
+messages ready in the cache.
 """
 
 from __future__ import annotations
@@ -66,7 +70,7 @@ COVER_MS = 600_000
 FRESH_S = 1.0
 """A node trusts the cache only if it has read the marks within this time."""
 POLL_S = 0.25
-"""Between two reads of the marks; longer if the last read took longer."""
+"""The pause between two reads of the marks. It is longer if the last read took longer."""
 IDLE_AFTER_S, IDLE_POLL_S = 2.0, 0.6
 """A node that has not needed the marks for a while lets them get this old, which is still fresh for its next receive.
 With the read of each heartbeat, that makes two reads a second."""
@@ -90,7 +94,7 @@ class DirtyMarks:
 
     def __post_init__(self) -> None:
         self.own: dict[Shard, DirtyMark] = {}
-        """The marks of this incarnation of this node; durable."""
+        """The marks that this incarnation (run) of this node has stored."""
         self.foreign: dict[tuple[int, int], list[DirtyMark]] = {}
         """By storage id and shard: marks of other nodes and earlier incarnations, as of the last read."""
         self._strays: list[DirtyMark] = []

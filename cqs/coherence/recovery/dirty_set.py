@@ -1,4 +1,5 @@
-"""The addresses that the cache did not confirm to this node, by shard: their state in the cache is unknown.
+"""Remembers which messages are dirty: the cache did not confirm their last change to this node, so it may be wrong
+about them. Messages are kept by shard and address (id).
 
     store: appended ══ the client has its success ══► cache.put …  no response   ┐
     store: deleted  ══ the client has its success ══► cache.remove … no response ┴─► dirty ──► `repair`
@@ -31,7 +32,7 @@ ADDRESSES_MAX = 100_000
 
 class _Dirty(NamedTuple):
     sequence: int
-    """Of the last addition. Nothing that was read before it cleans the address."""
+    """The sequence number of the address's last addition. Nothing that was read before it cleans the address."""
     is_deleted: bool = False
     """This node has tried to remove it from the cache."""
     handoff: int = 0
@@ -71,7 +72,8 @@ class DirtySet:
         return shard in self._whole or any(address in held for address in addresses)
 
     def add(self, shard: Shard, addresses: Iterable[int], *, is_deleted: bool = False) -> None:
-        """Records that the cache did not confirm these addresses; `is_deleted`: their removal."""
+        """Records that the cache did not confirm a change of these messages. `is_deleted` says that the change was
+        their removal."""
         self.sequence += 1
         held = self._by_shard.setdefault(shard, {})
         for address in addresses:
@@ -93,7 +95,8 @@ class DirtySet:
         return {address for address in addresses if address in held and held[address].is_deleted}
 
     def hand_off(self, shard: Shard, limit: int, now_s: float, repeat_s: float) -> tuple[int, list[int]]:
-        """Returns the number of a new handoff, and up to `limit` dirty addresses that were in none for `repeat_s`."""
+        """Begins a handoff, which asks another node for a repair. Returns its number, and up to `limit` dirty addresses
+        that were not handed off in the last `repeat_s`."""
         held = self._by_shard.get(shard, {})
         due = [address for address, dirty in held.items() if dirty.is_due(now_s, repeat_s)][:limit]
         self._handoffs += 1

@@ -1,13 +1,17 @@
 """Serves receives from the store while the cache is absent, being filled, dirty or unreachable: the CQS paper's
 Return-From-Cassandra.
 
+A cache is dirty if it may have missed a change. The store spreads a shard over partitions called rows. A lease is the
+numbered record of one receive, which says until when the message is hidden.
+
     heads of rows ──► not leased, not hidden by this node, not delayed, not expired ──► recorded as hidden by this node
                                                                                                   │
     response ◄── entered into the cache ◄── lease stored and waited for ◄── content read: not deleted ◄──┘
 
 The paper hides nothing in this mode and accepts many duplicates. Here each node remembers what it has delivered, and
-writes a lease before it responds. Beside other nodes it reads the leases right before that write, since choosing takes
-many reads, and again a moment after it. The store keeps the highest number; who finds another's gives way:
+writes a lease before it responds. If there are other nodes, it reads the leases right before that write, since choosing
+takes many reads, and again a moment after it. The store keeps the lease with the highest number, and a node that finds
+another's lease gives way:
 
     this node                      another node                             a third
     ─────────                      ────────────                             ───────

@@ -1,4 +1,5 @@
-"""The leases that this node gave directly from the store while the cache could not serve (`fallback`)."""
+"""The leases that this node gave directly from the store while the cache could not serve (`fallback`). A lease is one
+receive's hold on a message, and is identified by its receive number."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ from cqs.sharding.shard import Shard
 from cqs.store.interface import Lease
 
 _RANDOM_BITS = 20
-"""The receive numbers of a quarter of a second; see `cqs.receipt`."""
+"""The random bits of a receive number. They span the numbers of a quarter of a second (`cqs.receipt`)."""
 _GAP_MAX = 1_024
 
 
@@ -20,7 +21,7 @@ class FallbackLeases:
     def __init__(self) -> None:
         self._by_shard: dict[Shard, dict[int, Lease]] = {}
         self._first_end_ms: dict[Shard, int] = {}
-        """No lease of the shard ends earlier."""
+        """For each shard, a time before which none of its leases ends."""
         self._number = 0
 
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0) -> int:

@@ -1,4 +1,7 @@
-"""Handoff: a node that is partitioned from a cache server asks the server's owner to repair its dirty addresses.
+"""Lets a node that can't reach a cache server ask another node to repair the cache. This request is a handoff.
+
+It lists the addresses (ids) of the dirty messages, whose changes the cache did not confirm. The server's owner, the
+first serving node by name that reaches it, does the repair.
 
     node A, partitioned                      store                     node B, which owns the server
     ───────────────────                      ─────                     ─────────────────────────────
@@ -9,7 +12,8 @@
 
 So messages sent through A can be received through B by the next heartbeat, however long the partition lasts. What is
 not confirmed is handed off again: the announcement may have failed, or B may have died before it acted. Until then A's
-mark stays, and a FIFO queue delivers nothing. If a shard is dirty as a whole, B drops it, so that it is refilled.
+mark, its warning in the store that the cache may be wrong, stays, and a FIFO queue delivers nothing. If a shard is
+dirty as a whole, B drops it, so that it is refilled.
 """
 
 from __future__ import annotations
@@ -43,7 +47,8 @@ _CONFIRMATIONS = {REPAIR: REPAIRED, DROP: DROPPED}
 BATCH, BATCHES_MAX = 500, 20
 """Addresses per announcement, and announcements per shard and heartbeat."""
 REPEAT_S = NODE_TTL_MS / 1_000
-"""An owner that died before it confirmed is known to be dead by then."""
+"""How long a handoff waits for its confirmation before it is repeated. An owner that died before it confirmed is known
+to be dead by then."""
 _log = structlog.get_logger("cqs.handoff")
 
 

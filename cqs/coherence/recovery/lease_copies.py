@@ -1,4 +1,5 @@
-"""Copies leases from the store into the cache, and withdraws from both the leases of messages that were not delivered.
+"""Copies leases from the store into the cache, and withdraws a lease from both if its message was not delivered. A
+lease is the numbered record of one receive, which keeps the message hidden.
 
 A receive from the store writes its lease before it knows that it may deliver. Whoever copies that lease keeps its
 number, and reads the store again afterwards. So one of the two sides ends the copy, whichever comes second:

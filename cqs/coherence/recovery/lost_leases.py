@@ -1,5 +1,8 @@
 """Ends a FIFO receive whose leases the cache has lost, or which can't deliver all of its messages, so that no group
-stays locked and no message is overtaken."""
+stays locked and no message is overtaken.
+
+A lease is the receive's hold on a message, which also blocks the later messages of its group. An attempt id is the
+client's ReceiveRequestAttemptId: a receive that is repeated with it gets the same messages."""
 
 from __future__ import annotations
 
@@ -123,9 +126,9 @@ class LostLeases:
         return await self.cluster.coordination.lead(name, decision, 2 * window_ms)
 
     async def _release_after_fill(self, queue: Queue, taken: Sequence[Received]) -> None:
-        """Releases messages as `Releases.release` does, for a cache that is lost or does not respond. A fill that
-        begins after the write finds the messages released. One that began earlier may lock their group with a lease
-        that nobody holds:
+        """Makes messages ready again without counting the receive, when the cache is lost or does not respond. A fill
+        that begins after the write finds the messages released. One that began earlier may lock their group with a
+        lease that nobody holds:
 
             receive                         Redis                       fill
             ───────                         ─────                       ────

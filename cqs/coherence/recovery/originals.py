@@ -1,4 +1,4 @@
-"""Completes the send that a duplicate repeats."""
+"""Finishes the original send when a duplicate arrives, since the original may have been stored but never cached."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ class Originals:
 
     async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Puts the originals at these addresses into the cache again, since a duplicate may be the retry of a send
-        whose node died between append and put. Where sends must reach every data centre it is stored again too, or the
-        other one could deliver later messages without it. Idempotent; a concurrent delete wins. Raises as
-        `WritePath.append` if the original is in a purged generation, as is that of a send that was refused for this
-        reason."""
+        whose node died between append and put. Where sends must reach every data centre an original is stored again
+        too, or another data centre could deliver later messages without it. Idempotent; a concurrent delete wins.
+        Raises ServiceUnavailable or QueueDoesNotExist if the queue was purged or deleted meanwhile, which may be why
+        the original send was refused."""
         if self.cluster.is_standalone:
             return
         await self.registry_sync.check_not_purged(queue)
@@ -60,7 +60,8 @@ class Originals:
             await self.marks.record_unconfirmed(shard_of(queue), uncached)
 
     async def _is_kept_out(self, queue: Queue, addresses: Sequence[int]) -> bool:
-        """Returns whether a tombstone may keep one of them out of a FIFO shard; see `Repair._put`."""
+        """Returns whether a tombstone (the cache's record of a removal) may keep one of these messages out of a FIFO
+        shard."""
         if not (queue.settings.is_fifo and addresses):
             return False
         try:

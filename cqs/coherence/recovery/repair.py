@@ -1,4 +1,5 @@
-"""Repairs the cache after an outage, by what the store says about each dirty address.
+"""Repairs the cache after an outage. A message is dirty if the cache did not confirm its last change. The repair looks
+up each dirty message's address (id) in the store, and makes the cache agree:
 
     in the store      ──► put (if unknown there)          unreachable      ──► later
     not in the store  ──► remove (see `remove_gone`)      shard absent     ──► nothing: the next fill reads the store
@@ -42,7 +43,7 @@ from cqs.store.scans import StoreScans
 from cqs.util.tasks import report_failure, report_success
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
-"""Between two steps; grows while a reachable cache refuses them because it is full."""
+"""The pause between two steps, and its maximum. It grows while a reachable cache refuses them because it is full."""
 BATCH = 500
 _log = structlog.get_logger("cqs.repair")
 
@@ -150,8 +151,9 @@ class Repair:
         await self.remove_gone(shard, gone, deleted)
 
     async def remove_gone(self, shard: Shard, gone: Sequence[int], deleted: Container[int] = ()) -> None:
-        """Removes messages that the store lacks. One in flight is left to the node that deleted it, unless that node
-        has failed to remove it (`deleted`): a pop delivers only what its own remove finds. Raises CacheUnavailable.
+        """Removes messages that the store lacks. A message in flight is left to the node that deleted it, unless that
+        node has failed to remove it (`deleted`): a pop delivers only what its own remove finds. Raises
+        CacheUnavailable.
 
             a pop                        Redis              a repair, for the send of m       without the lookup
             ─────                        ─────              ───────────────────────────       ──────────────────

@@ -1,5 +1,8 @@
-"""The oldest messages of a queue that nobody holds, according to the store, across all its rows. Messages that reached
-their maximum receive count are left to the cache: the next receive from it moves them to the dead-letter queue.
+"""Finds a queue's oldest free messages in the store, for receives that can't use the cache.
+
+The store spreads a queue over partitions called rows, each ordered by address (a message's time-ordered id). A row's
+head is its first messages. A message is free if it is deliverable and no receive holds it. Messages that reached their
+maximum receive count are left to the cache: the next receive from it moves them to the dead-letter queue.
 
     row 3   ·aa·b·bb|            a, b free, · held, | end of what was read
     row 7   a·b|
@@ -46,7 +49,8 @@ _REMEMBERED_MAX = 10_000
 
 @dataclass(slots=True)
 class _Skipped:
-    """So many messages of a row, those below the address `start`. The pause begins when a read has got past them."""
+    """Records that reads skip the `count` messages of a row below the address `start`. The pause begins when a read has
+    got past them."""
 
     start: int = 0
     count: int = 0
@@ -103,8 +107,9 @@ class RowHeads:
         self._unreadable.update(dict.fromkeys(addresses))
 
     async def read(self, queue: Queue, row: int, limit: int) -> Head:
-        """Returns the row's first `limit` messages that include a free one. This node's own leases are checked last,
-        and may have grown when the caller resumes after other awaits."""
+        """Reads the row in pages, starting with `limit` messages, and returns the free messages of the first page that
+        has any. This node's own leases are checked last, and may have grown when the caller resumes after other
+        awaits."""
         key, rows = (queue.storage_id, row), self.store.rows
         skipped = self._skipped.get(key) or _Skipped()
         if skipped.until_s is not None and skipped.until_s <= self.clock.monotonic_s():

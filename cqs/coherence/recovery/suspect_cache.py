@@ -1,4 +1,6 @@
-"""Checks a take against the store while the cache may have missed a delete, a purge or a lease."""
+"""Checks the messages that a receive took from the cache against the store, while the cache is suspect.
+
+A cache is suspect if it may have missed a delete, a purge or a lease (another receive's hold on a message)."""
 
 from __future__ import annotations
 

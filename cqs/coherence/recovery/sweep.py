@@ -1,4 +1,5 @@
-"""The sweep finds messages that are in the store but in no cache, for whatever reason, and puts them back.
+"""The sweep finds messages that are in the store but in no cache, for whatever reason, and puts them back. A pass scans
+a set of queues once. A queue is marked if a node has lately recorded a send to it.
 
     page of the store ──► not in the cache                                a crash between append and put, a message
     MISSING_MS later  ──► still not: put it back ──► read the store       that another data centre replicated late
@@ -63,7 +64,7 @@ from cqs.util.tasks import report_failure, report_success
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
-"""After each queue: in a pass, in a full pass, and in the cold pass."""
+"""The pause after each queue: in a pass, in a full pass, and in the cold pass."""
 PAGE, PAGE_PAUSE_MS = 1_000, 50
 """Messages checked between two pauses, and the pause."""
 RECHECK_BATCH = 500
@@ -120,7 +121,7 @@ class Sweep:
         self.problem = ""
         """Why something was skipped since the last pass began; "" = nothing was."""
         self.is_urgent = False
-        """A node is gone, and no pass has begun since."""
+        """Whether a node has gone, and no pass has begun since."""
         self.unseen: Sequence[Queue] = ()
         """The queues that nobody has looked at since this node made a cold start."""
         self._incarnations: set[str] = set()
@@ -306,6 +307,6 @@ class Sweep:
 
 
 def _find_end(snapshot: ShardSummary) -> int:
-    """Returns the address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its
-    window."""
+    """Returns the address up to which a shard is swept. Top-ups will read the rest, so only the cached part of a deep
+    queue is scanned."""
     return ids.END if snapshot.window is None else snapshot.window.overflow.lowest

@@ -1,11 +1,11 @@
-"""Serves a take that the cache could not.
+"""Decides how a receive takes its messages when the cache could not serve it.
 
-While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty or
-unreachable from this node, the store serves once the other nodes know, and nothing is delivered until then
-(`cqs.coherence.recovery.dirty_marks`).
+While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
+missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
+until then (`cqs.coherence.recovery.dirty_marks`).
 
-The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so
-there their receives wait for it.
+The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
+a pair the receives of such queues wait until it is filled.
 """
 
 from __future__ import annotations
@@ -58,8 +58,8 @@ class WithoutCache:
         is_cache_only: bool,
         may_give_up: bool,
     ) -> Taken | FromStore:
-        """Takes messages from the store where that is safe. It continues a `ReadPath.take`, which `retake` repeats.
-        `is_usable`: the shard is reachable and not dirty."""
+        """Takes messages from the store where that is safe. `retake` repeats the take from the cache. `is_usable` says
+        that the shard is reachable and not dirty."""
         shard = shard_of(queue)
         if self.cluster.election is not None and may_give_up and (is_cache_only or queue.pool or shard.is_fifo):
             await self.filler.fill_now(queue, FILL_WAIT_S)
