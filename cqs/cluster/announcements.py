@@ -1,4 +1,5 @@
-"""Announcements tell all nodes, through the store, that something changed: a queue, a move task, a home.
+"""Announcements tell all nodes, through the store, that something changed: a queue, a move task, or the data centre
+that serves a queue.
 
     publish ──► outbox ──► store ──► inbox of every node, at its next heartbeat ──► applied ──► cleared
 
@@ -28,11 +29,12 @@ class Announcements:
         self.outbox: list[Announcement] = []
         self.inbox: list[Announcement] = []
         self.has_missed = False
-        """Some announcements are too old to be read, so everything that they could concern must be reloaded."""
+        """Whether some announcements were too old to be read. If so, everything that they could concern must be
+        reloaded."""
 
     async def publish(self, announcement: Announcement) -> None:
-        """Announces now if possible, else at a later heartbeat. Postponed announcements go first; those of concurrent
-        calls are left to these. Never raises."""
+        """Announces now if possible, else at a later heartbeat. Postponed announcements go first; concurrent calls each
+        send their own. Never raises."""
         if self._is_standalone:
             return
         self.outbox.append(announcement)

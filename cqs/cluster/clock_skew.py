@@ -25,15 +25,15 @@ class _Observation:
 
 
 class ClockSkew:
-    """Works out from heartbeats how far the other nodes' clocks are off, at least. Times are milliseconds of this
-    node's clock, and stamps of the other node's."""
+    """Works out from heartbeats how far the other nodes' clocks are off, at least. Times are milliseconds by this
+    node's clock. A stamp is the time in a heartbeat, by its sender's clock."""
 
     def __init__(self) -> None:
         self._last: dict[str, _Observation] = {}
         self._read_ms: int | None = None
 
     def record(self, stamps: Iterable[tuple[str, int]], begin_ms: int, end_ms: int) -> None:
-        """Records what a read between these times found of the other nodes, by name."""
+        """Records the name and stamp of each other node, from a read that ran from `begin_ms` to `end_ms`."""
         last, self._last = self._last, {}
         for name, stamp_ms in stamps:
             known = last.get(name)

@@ -1,4 +1,5 @@
-"""This node's view of its cluster in one value: the members, its leases, and what the backends tell about themselves.
+"""This node's view of its cluster in one value: the members, its leases, and what the backends tell about themselves. A
+lease here is the right, for a limited time, to do a job that only one node may do.
 
 A server with a store of its own is standalone: it is always the leader, no other node changes a queue, and no work
 between nodes is done.
@@ -44,14 +45,14 @@ class Cluster:
     """The lease of the node that maintains the caches of its data centre."""
     is_standalone: bool = False
     homes: Homes | None = None
-    """None = the store has one data centre."""
+    """Tracks which data centre serves each shard. It is None if the store has one data centre."""
     remote_datacenters: Sequence[str] = ()
     global_store: GlobalStore | None = None
     router: Router | None = None
-    """None = the cache is in this process."""
+    """Finds each shard's cache server. It is None if the cache is in this process."""
     failover: Failover | None = None
     election: Election | None = None
-    """Of a standalone node for which others stand by."""
+    """Decides which server of a pair is active. It is None outside a pair."""
 
     @property
     def name(self) -> str:
@@ -81,8 +82,8 @@ class Cluster:
         return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
 
     async def find_nodes_without(self, feature: Feature, *, may_recall: bool = False) -> list[str]:
-        """Returns the names of the live nodes, in any data centre, whose version lacks the feature. `may_recall`: those
-        of this data centre may be as of the last heartbeat. Raises StoreUnavailable."""
+        """Returns the names of the live nodes, in any data centre, whose version lacks the feature. With `may_recall`,
+        the nodes of this data centre may be as of the last heartbeat. Raises StoreUnavailable."""
         if self.is_standalone:
             servers = self.election.servers if self.election is not None else ()
             return [server.name for server in servers if feature.name not in server.features]

@@ -13,9 +13,9 @@ does *stands by*: it refuses calls, and only reads heartbeats until the rival ha
     reads first: B serves; stands by     B leaves
     drops its cache, with m; serves
 
-A node with a private cache serves only within LEASE_S from before its last heartbeat. After a lapse it can't tell
-whether a rival came and went, so it always joins anew. Nodes with shared Redis servers need no such lease: theirs on
-the list of servers lapses too, and a rival changes that list (`cqs.cluster.server_lists`).
+A node with a private cache serves only within LEASE_S from before its last heartbeat. That time is its lease. After a
+lapse it can't tell whether a rival came and went, so it always joins anew. Nodes with shared Redis servers need no such
+lease: their lease on the list of servers lapses too, and a rival changes that list (`cqs.cluster.server_lists`).
 
 Older versions never stand by, so beside them it is always this node that does.
 """
@@ -44,7 +44,7 @@ class Exclusion:
         self.standby = ""
         """Why this node must join again before it serves, as a sentence; "" = it need not."""
         self.fence: Callable[[], str] = str
-        """The refusal of an election, where the store has one (`cqs.store.election`)."""
+        """Returns why a pair's election forbids this node to serve, or "" (`cqs.store.election`)."""
 
     @property
     def is_leased(self) -> bool:

@@ -1,4 +1,5 @@
-"""Takes a failed cache server out of the list, and back in when it has been well for a while (EQS's failover).
+"""Takes a failed cache server out of use, and back in when it has been well for a while (the EQS paper's failover). The
+stored list of servers records each as "in" or "out", and only those that are in hold queues.
 
     in ──most serving nodes have not reached it for DOWN_S, and another server is well──► out
     ▲                                                                                      │
@@ -57,11 +58,11 @@ class Failover:
         self._down_s: dict[str, float] = {}
         """Since when most nodes have not reached each server, by the monotonic clock."""
         self._healthy_s: dict[str, float] = {}
-        """Since when all have."""
+        """Since when all nodes have reached each server."""
         self._alone_s: dict[str, float] = {}
-        """For how long each server that is down has been so while one that is in was not."""
+        """How long each server has been down while another server in use was up."""
         self._any_up_s: float | None = None
-        """The time of the last observation, if a server that is in was not down then."""
+        """The time of the last observation, or None if all servers in use were down then."""
 
     async def step(self, me: Node, nodes: Sequence[Node]) -> None:
         """Takes servers out or in, by what one heartbeat's live nodes report. `nodes` are in order of their names.

@@ -1,4 +1,4 @@
-"""Which data centre is home to a queue, for display."""
+"""Reports a queue's home, the data centre that serves it from its cache, for display."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class HomeStatus(NamedTuple):
 
 async def read_home_status(homes: Homes | None, queue: Queue) -> HomeStatus | None:
     """Returns which data centre serves the queue, or None if the store has only one. It reads the store unless this
-    node's knowledge is at most `homes.BELIEVED_MS` old. Each shard has its own home; the one that was taken last is
-    given, and one elsewhere before any here. Raises StoreUnavailable, OutcomeUnknown."""
+    node's knowledge is at most `homes.BELIEVED_MS` old. Each shard has its own home; this returns the most recently
+    taken home elsewhere or, if there is none, here. Raises StoreUnavailable, OutcomeUnknown."""
     if homes is None:
         return None
     found = await run_concurrently([partial(homes.read, shard_of(shard)) for shard in queue.list_readable()], READS)

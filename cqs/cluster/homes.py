@@ -1,4 +1,8 @@
-"""Which data centre serves a queue's shard, where several share one store and each has cache servers of its own.
+"""Decides each shard's home: the one data centre that serves it from its cache. Data centres share one store, but each
+has its own cache servers.
+
+A home's epoch rises with each move. A mark is a record in the store that warns the home that the shard was changed
+elsewhere.
 
     dc1 (home)                           store                      dc2
     ──────────                           ─────                      ───
@@ -47,20 +51,21 @@ from cqs.store.coordination import Announcement, Coordination, DirtyMark, Home
 from cqs.util.aio import run_independently
 
 HOLD_MS = 30_000
+"""How long a data centre keeps a home before another may take it."""
 GRACE_MS = 3_000
-"""By then the other data centre's nodes know of the change, unless their heartbeats are late."""
+"""How long the other data centre's nodes take to learn of a change, unless their heartbeats are late."""
 CHECK_MS, BELIEVED_MS = 10_000, 15_000
 """Homes in use are re-read every CHECK_MS; nothing older than BELIEVED_MS is used."""
 READS, READS_MS = 64, 1_000
 """Homes read concurrently, and when no more are begun: a node whose heartbeat takes too long may be taken for dead."""
 AWAY_MS, RETURN_MS = 5_000, 20_000
 GRACE_FIFO_MS, GRACE_UNANNOUNCED_MS = AWAY_MS + 2_000, BELIEVED_MS + GRACE_MS
-"""By then the other data centre's nodes deliver no FIFO messages: nor if their heartbeats are late, nor if they were
-not told. Two seconds are for replication and for clocks."""
+"""How long a FIFO shard's new home waits for the former one to stop. The first time applies if the move was announced,
+and allows for late heartbeats. The second applies if it was not. Two seconds are for replication and for clocks."""
 COVER_MS = 600_000
 _REMOTE = "abroad "
 TAKEN = "home"
-"""A kind of announcement; nodes of other versions read it."""
+"""The kind of announcement that says that a home was taken. Nodes of other versions read it."""
 KEPT_MS = 60_000
 """How long it is remembered that a change was announced: longer than it matters."""
 
@@ -104,7 +109,7 @@ class KnownHome:
     checked_ms: int
     is_used: bool = True
     tried_ms: int = 0
-    """When it was last to be read again; 0 = not since it was read."""
+    """When a re-read was last attempted; 0 if none was since the last successful read."""
 
 
 def _to_key(shard: Shard) -> tuple[int, int]:
@@ -247,9 +252,9 @@ class Homes:
         return not mark.node.startswith(_REMOTE) or ids.ms_of(mark.high_address) <= self._clock.now_ms()
 
     async def check(self, synced_ms: int) -> None:
-        """Re-reads the homes in use, those that failed before last, and forgets unused ones elsewhere; changes to homes
-        here arrive as announcements. It runs at each successful heartbeat, which began to read the announcements at
-        `synced_ms`."""
+        """Re-reads the homes in use; those whose last read failed come last. Forgets unused homes elsewhere. Changes to
+        homes here arrive as announcements. It runs at each successful heartbeat, which began to read the announcements
+        at `synced_ms`."""
         now_ms = self._clock.now_ms()
         if synced_ms - self._synced_ms >= AWAY_MS:
             self._returns_ms = now_ms + RETURN_MS
@@ -299,6 +304,7 @@ class Homes:
         return None if known is None else known.home
 
     def is_known_here(self, shard: Shard) -> bool:
+        """Returns whether the shard's home was this data centre when it was last read."""
         known = self._known.get(_to_key(shard))
         return known is not None and known.home is not None and known.home.datacenter == self.datacenter
 

@@ -1,5 +1,5 @@
-"""Leader election: leases for work that one node at a time does for all: move tasks, sweeps, taking over from dead
-nodes, shared metrics.
+"""Elects one node for work that is done for all, such as move tasks, sweeps, taking over from dead nodes, and shared
+metrics. The leader holds a lease: a record in the store that expires unless it is renewed.
 
     node A   asks ─────► has it ──────────── counts from BEFORE it asked ──► stops           paused, cut off
     store           └──► lease LEASE_MS ───────────────────────────────────────┴──► free
@@ -20,8 +20,8 @@ RENEW_S = 3.0
 
 
 class Leadership:
-    """Competes for a named lease in the store, which only one node holds at a time. `holder` must be unique to this
-    incarnation of the node."""
+    """Competes for a named lease in the store, which only one node holds at a time. `holder` must be unique to this run
+    of the node."""
 
     def __init__(self, coordination: Coordination, clock: Clock, name: str, holder: str) -> None:
         self._coordination = coordination

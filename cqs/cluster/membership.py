@@ -1,12 +1,13 @@
 """Which nodes are alive. Each node writes a heartbeat every HEARTBEAT_MS and then reads the others'
 (`cqs.cluster.roster`); a node without one for NODE_TTL_MS is dead.
 
-A node whose store is unreachable keeps its last view: nobody can be served then anyway. Incarnations of a node are told
-apart by their start time (`Node.incarnation`).
+A node whose store is unreachable keeps its last view: nobody can be served then anyway. The runs of a node, called
+incarnations, are told apart by their start time (`Node.incarnation`).
 
 Operators choose the names, and cloned machines may have the same one. A node does not see one of its own name among the
-others, so it would start as if nobody were serving, and would treat the other's marks as left by a dead node. So the
-older of the two stops accepting messages when it sees the newer one's heartbeats, and the newer one reports that.
+others, so it would start as if nobody were serving, and would treat the other's dirty marks (warnings that a cache is
+wrong) as left by a dead node. So the older of the two stops accepting messages when it sees the newer one's heartbeats,
+and the newer one reports that.
 """
 
 from __future__ import annotations
@@ -59,15 +60,15 @@ class Membership:
         self.store_problem = ""
         """Why the last heartbeat failed; "" = it did not."""
         self.is_cut_off = False
-        """Heartbeats have failed for a while, and no part of the store answers."""
+        """Whether heartbeats have failed for a while, and no part of the store answers."""
         self.clocks = ClockSkew()
         """Clocks of the other nodes."""
         self._same_name: dict[str, int] = {}
         """The last heartbeats of other incarnations under this node's name."""
         self._alive: set[str] = set()
-        """Those that have sent a heartbeat since."""
+        """The incarnations in `_same_name` whose heartbeat has changed since it was first seen."""
         self.has_newer_duplicate = False
-        """Another node was started later with this one's name, and is alive."""
+        """Whether another node was started later with this one's name, and is alive."""
         self.ahead_ms = 0
         """This node's clock offset from the store's if it is too large, else 0; < 0 = behind."""
 
@@ -81,8 +82,8 @@ class Membership:
         return self._lists is None or self._lists.is_settled
 
     async def send_heartbeat(self) -> None:
-        """Announces this node, and reads the other nodes and the store's clock. Beside a rival that serves it only
-        reads (`cqs.cluster.exclusion`). Raises StoreUnavailable, OutcomeUnknown."""
+        """Announces this node, and reads the other nodes and the store's clock. While a rival (a node with another
+        cache) serves, this node only reads (`cqs.cluster.exclusion`). Raises StoreUnavailable, OutcomeUnknown."""
         if self._has_left:
             return
         try:
@@ -220,7 +221,7 @@ class Membership:
     def check(self) -> None:
         """Checks that this node may accept messages. Raises ServiceUnavailable on a node with a wrong clock, whose
         messages would be out of order and expire too early or too late, and on one with another's name, which the
-        others take for dead; and as `check_serving`."""
+        others take for dead. Raises Deposed while a node with another cache serves, or may."""
         self.check_serving()
         if self.ahead_ms or self.has_newer_duplicate:
             raise ServiceUnavailable(self.clock_problem() or self.name_problem())

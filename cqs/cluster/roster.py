@@ -1,7 +1,8 @@
 """Reads the heartbeats of all nodes, at a cost for each node that does not grow with their number.
 
 In a small cluster every node reads them at every heartbeat. In a large one, about READERS nodes do so each second, in
-turns, and publish a digest of what they found. The others read only that, and all heartbeats when it is not theirs:
+turns, and publish a digest of what they found. The other nodes read only the digest. If it differs from their own, they
+read all heartbeats:
 
     node A, in its turn                  store                    node B
     ───────────────────                  ─────                    ──────
@@ -11,8 +12,9 @@ turns, and publish a digest of what they found. The others read only that, and a
 The digest leaves out what changes all the time: the time of a heartbeat, and the load. It expires, so if nobody
 publishes it, as older versions do not, all nodes read all heartbeats.
 
-No exclusion depends on the digest. A node whose heartbeat says something new, or may have expired, must read all after
-writing it. So of two nodes, the one that changed last has seen what the other one says now.
+Nodes that must not serve together never rely on the digest to see each other. A node whose heartbeat says something
+new, or may have expired, must read all after writing it. So of two nodes, the one that changed last has seen what the
+other one says now.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ class Roster:
         self._announced: Node | None = None
         """What this node's heartbeats have said since before a complete read."""
         self.is_recalled = False
-        """The last result came from an earlier read, so its times and loads are old."""
+        """Whether the last result came from an earlier read, so its times and loads are old."""
 
     @property
     def stride(self) -> int:
@@ -58,8 +60,8 @@ class Roster:
         return found
 
     async def follow(self, me: Node, store_ms: int, *, may_recall: bool) -> Sequence[Node]:
-        """Returns all heartbeats, after this node has written `me`. `store_ms`: the store's time before that.
-        `may_recall`: they need not be read if the digest shows no change."""
+        """Returns all heartbeats, after this node has written `me`. `store_ms` is the store's time before that write.
+        With `may_recall`, the heartbeats need not be read if the digest shows no change."""
         announced, self._announced = self._announced, None
         is_same = may_recall and announced == _strip(me)
         is_spared = is_same and not self.is_turn(me.name, store_ms // 1_000)

@@ -1,7 +1,7 @@
 """An operator's changes of the list of cache servers, in this node's data centre.
 
-A server is added in two steps: it is listed as out, so that every node connects to it, and taken in once all reach it.
-If this node dies in between, the failover takes it in later, or it stays out.
+A server is added in two steps: it is listed as "out" (of use), so that every node connects to it, and taken in once all
+reach it. If this node dies in between, the failover takes it in later, or it stays out.
 
 Coroutines raise StoreUnavailable, OutcomeUnknown. Changes also raise InvalidParameterValue and UnsupportedOperation,
 with the reason; the list is then as it was.
@@ -38,7 +38,7 @@ class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
     state: ServerState
     since_ms: int
     unreached_by: tuple[str, ...]
-    """Names of serving nodes."""
+    """The names of the serving nodes that do not reach the server."""
 
 
 async def list_servers(cluster: Cluster) -> list[ServerStatus]:

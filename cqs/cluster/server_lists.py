@@ -1,5 +1,6 @@
 """Keeps a node on the stored list of cache servers (`cqs.sharding.server_list`), so that no two nodes serve a shard
-from different places. Each heartbeat has three steps, in this order:
+from different servers. Each change of the list has a new number, its revision. Each heartbeat has three steps, in this
+order:
 
     write the heartbeat, with the revision in use ──► read the list, and use it ──► read the other nodes' revisions
 
@@ -16,8 +17,8 @@ A node that the others can't see may have missed a revision. So the list is a le
 the heartbeat, which is less than the heartbeat lives. A node that appears later reads the list after its heartbeat, and
 so finds at least the revision that others have settled without it.
 
-The configuration is stored when there is no list, when its version is higher, or when no live node has the
-configuration that the list began with; a lower version also waits until nobody serves.
+A node stores the servers of its own configuration if there is no list, if its `redis_list_version` is higher, or if no
+live node has the configuration that the list began with. With a lower version it also waits until nobody serves.
 
 Older versions know only their configuration, which they announce as `ServerList.text`. Of two different texts the
 higher version wins, or else the older node's; the loser uses no server and announces none, and the winner waits for
@@ -55,7 +56,8 @@ class ServerLists:
 
     @property
     def is_settled(self) -> bool:
-        """Whether nothing that the next heartbeats will end keeps this node from its servers."""
+        """Whether this node has nothing more to wait for from the next heartbeats: it can use its servers, or has given
+        way to an older node's list."""
         router = self.router
         is_usable = not router.refusal and router.is_settled and self._splits.is_settled
         return (self._is_giving_way or is_usable) and not self._is_replacing
@@ -110,8 +112,9 @@ class ServerLists:
 
 
 def _propose(router: Router, me: Node, others: Sequence[Node], *, has_rivals: bool) -> ServerList | None:
-    """Returns the list that this node's configuration calls for, or None if the stored one stands. Beside rivals the
-    servers' contents are those of another list, so all terms are new."""
+    """Returns the list that this node's configuration calls for, or None if the stored one stands. `has_rivals` says
+    that older nodes use another list. The servers' contents are then not trusted, so all shards get new keys
+    (terms)."""
     stored, own = router.list, router.configured
     if not stored.revision:
         servers = tuple(msgspec.structs.replace(server, term=int(has_rivals)) for server in own.servers)

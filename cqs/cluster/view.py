@@ -1,4 +1,5 @@
-"""What clients are told about the cluster: the nodes that serve in this data centre, and a version of that list.
+"""What clients are told about the cluster: the nodes that serve in this data centre, and a version of that list. The
+version is a digest, by which a client can tell that the list has changed.
 
 Any account may ask, so it holds no more than a client needs in order to connect: no names, times or program versions.
 """
@@ -22,8 +23,8 @@ class Listed(NamedTuple):
 
 
 def identify(node: Node) -> str:
-    """Returns a node's public id. It differs between incarnations, and so between clusters that use the same names and
-    addresses."""
+    """Returns a node's public id. It differs between runs of the node, and so between clusters that use the same names
+    and addresses."""
     return _digest(node.incarnation)
 
 
