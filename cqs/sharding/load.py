@@ -1,4 +1,5 @@
-"""The load of queues with a layout: what a node reports in its heartbeat, and sums and means of it.
+"""Describes the load on sharded queues (those with a layout), for the autoscaler. Each node reports its part in its
+heartbeat, and the parts are added up here. A producer is a client that sends.
 
 Other versions decode these arrays: add fields only at the end, with a default.
 """
@@ -11,7 +12,7 @@ from typing import TypeVar
 import msgspec
 
 PRODUCERS_MAX = 64
-"""A load names only its most productive producers."""
+"""How many of its busiest producers a load names."""
 K = TypeVar("K")
 
 
@@ -40,11 +41,11 @@ class Load(msgspec.Struct, frozen=True, array_like=True):
 
     shards: dict[int, Traffic] = {}
     producers: dict[str, Traffic] = {}
-    """The most productive one first."""
+    """The traffic of each producer, the busiest first."""
     producer_count: float = 0
-    """A producer counts once for each node that it calls."""
+    """The number of producers. A producer counts once for each node that it calls."""
     listeners: float = 0
-    """Receives that wait."""
+    """The number of waiting receives."""
 
     @property
     def total(self) -> Traffic:
@@ -58,9 +59,10 @@ class Report(msgspec.Struct, frozen=True, array_like=True):
     """Holds the loads that one node measured in its last period."""
 
     loads: dict[int, tuple[int, Load]] = {}
-    """By queue uid, with the `changed_ms` of the layout under which the period began. Idle queues are left out."""
+    """Maps a queue's uid to the time when its layout last changed, as known when the period began, and to its load.
+    Idle queues are left out."""
     is_cut: bool = False
-    """The quietest queues are left out, too."""
+    """Whether the quietest queues were left out too, for lack of room."""
 
 
 def add_loads(loads: Sequence[Load], share: float = 1) -> Load:

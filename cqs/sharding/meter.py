@@ -1,4 +1,5 @@
-"""Counts one node's sends and deliveries on queues with a layout, in bounded memory, and reports them by period."""
+"""Counts one node's sends and deliveries on sharded queues (those with a layout), in bounded memory, and reports them
+by period."""
 
 from __future__ import annotations
 
@@ -16,9 +17,10 @@ from cqs.sharding.load import PRODUCERS_MAX, Load, Report, Traffic, keep_top
 from cqs.sharding.routing import is_routed_by_group
 
 TRACKED_MAX = 4_096
-"""Producers of one queue in one period. Then the less productive half is forgotten."""
+"""The most producers (sending clients) that are tracked for a queue in one period. At this number, the quieter half is
+forgotten."""
 ROWS_MAX = 512
-"""Queues, shards and producers in one report, which keeps a heartbeat under 64 kB."""
+"""The most rows (queues, shards and producers) in one report, which keeps a heartbeat under 64 kB."""
 
 
 @dataclass(slots=True)
@@ -69,11 +71,13 @@ class LoadMeter:
                 traffic.waited_ms += max(0, now_ms - max(message.sent_ms, asked_ms))
 
     def count_listeners(self, queue: Queue, count: int) -> None:
+        """Records how many receives wait on the queue."""
         if count and queue.layout is not None:
             self._open(queue.uid, queue.layout).listeners = count
 
     def end_period(self) -> Report:
-        """Reports what was counted, and begins again. If rows run out, producers go first, then the quietest queues."""
+        """Reports what was counted, and begins again. If the report would exceed ROWS_MAX, producers are left out
+        first, then the quietest queues."""
         now_s = self._clock.monotonic_s()
         period_s, tallies = max(now_s - self._began_s, 0.001), self._tallies
         self._began_s, self._tallies = now_s, {}

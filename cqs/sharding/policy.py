@@ -1,4 +1,8 @@
-"""The autoscaler's policy: a pure function from layout, load, SLA and time to at most one step. The first that applies:
+"""Decides when the autoscaler adds a shard to a queue, removes one, or moves producers (sending clients) between them.
+
+The layout is the queue's current shards and placement of producers. The SLA sets the limits of one shard, and the cap
+on their number. A relocated producer gets another shard, and a spread producer sends to all shards. The policy is a
+pure function, and takes the first of these steps that applies:
 
     a shard's mean over `out_ms` is above a limit    relocate, if that leaves each at TARGET; else scale out;
                                                      at the cap: relocate if it helps, else say so
@@ -57,7 +61,7 @@ class _Plan(NamedTuple):
 
 def decide(layout: Layout, history: Sequence[Sample], sla: Sla, periods: Periods, now_ms: int) -> Layout | None:
     """Returns the layout with the next decision recorded and, unless it is a dry run, applied; None if there is none.
-    `history`: at least one sample, oldest first, all taken under this layout."""
+    `history` holds at least one sample, oldest first, all taken under this layout."""
     for plan in _list_plans(layout, history, sla, periods, now_ms):
         decision = Decision(
             at_ms=now_ms,

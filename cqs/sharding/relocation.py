@@ -1,5 +1,8 @@
-"""Places a queue's producers on its shards, as in EQS (section III): the most productive producers of overloaded shards
-move, until the emptiest shard is as loaded as the rest. Loads are in shares of one shard's limit (`Sla.weigh`)."""
+"""Places a queue's producers (sending clients) on its shards, as in the EQS paper (section III): the most productive
+producers of overloaded shards move, until the emptiest shard is as loaded as the rest. Loads are in shares of one
+shard's limit (`Sla.weigh`).
+
+By default, a hash of its name gives a producer its shard. A producer that is spread sends to all shards."""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ def find_spread(load: Load, sla: Sla, writable: int) -> list[str]:
 
 
 def place(layout: Layout, load: Load, sla: Sla, writable: int) -> Placement:
-    """Returns where the producers go if so many shards take sends. Those that `load` does not name follow their
+    """Returns where the producers go if `writable` shards take sends. Producers that `load` does not name follow their
     hash."""
     weights = {name: sla.weigh(traffic) for name, traffic in load.producers.items()}
     places = {name: locate_producer(layout, name) for name in sorted(weights, key=lambda name: -weights[name])}

@@ -1,4 +1,7 @@
-"""Which shard of a queue takes a message. All nodes that know the same layout give the same answer."""
+"""Which shard of a queue takes a message. All nodes that know the same layout (the queue's shards, and its placement of
+producers) give the same answer.
+
+A producer is a client that sends. It normally uses one shard; a producer that is spread uses all in turn."""
 
 from __future__ import annotations
 
@@ -12,12 +15,13 @@ from cqs.queue import Queue
 _KEYS_MAX = 8_192
 _MASK_64 = (1 << 64) - 1
 _GOLDEN_64 = 0x9E37_79B9_7F4A_7C15
-"""Its multiples cover the shards evenly, also for a producer that gets only every second or fourth turn."""
+"""The golden ratio's fraction in 64 bits. Its multiples cover the shards evenly, also for a producer that gets only
+every second or fourth turn."""
 
 
 def is_routed_by_group(queue: Queue) -> bool:
-    """Returns whether the order or the limits of a group need its messages in one shard, so that the count can't
-    change."""
+    """Returns whether the order or the limits of a group need its messages in one shard, so that the number of shards
+    can't change."""
     return queue.settings.is_fifo or queue.pool is not None
 
 

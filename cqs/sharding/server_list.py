@@ -1,8 +1,9 @@
 """The list of a data centre's cache servers, and the place that it gives each shard.
 
-A shard lives on the first server, by rendezvous rank, that is in. Its *term* is the revision of the list at which that
-last changed. The term is part of the shard's key in the cache, so a shard that comes back to a server finds nothing
-there, and is filled from the store:
+A server is "in" while it is in use, and "out" while it is not. Rendezvous hashing ranks the servers for each queue, and
+a shard lives on the first that is in. Its *term* is the revision of the list at which its server last changed. The term
+is part of the shard's key in the cache, so a shard that comes back to a server finds nothing there, and is filled from
+the store:
 
     revision    1          2: x is out    3: x is in    4: x is out
     rank x, y   x, term 0  y, term 2      x, term 3     y, term 4
@@ -45,7 +46,8 @@ class ListedServer(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     url: str = ""
     is_added: bool = False
-    """An operator added it at this URL. Otherwise a node that has the name in its configuration uses its own."""
+    """Whether an operator added the server at this URL. If not, a node that has the name in its configuration uses the
+    URL from there."""
     state: ServerState = ServerState.IN
     term: int = 0
     """The revision at which it last gained or lost its shards."""
@@ -62,7 +64,7 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
     version: int
     digest: str
     revision: int = 0
-    """Grows with each change; 0 = not stored yet."""
+    """A number that grows with each change; 0 = not stored yet."""
     servers: tuple[ListedServer, ...]
     members_revision: int | msgspec.UnsetType = msgspec.UNSET
     """The revision at which the members last changed. Older versions drop it when they write the list."""

@@ -1,4 +1,4 @@
-"""A queue's shard (`cqs.layout`) as the cache names it."""
+"""Identifies a shard, one part of a queue (`cqs.layout`), in calls to the cache and in Redis keys."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ _ID_BITS = 64
 
 
 class Shard(msgspec.Struct, frozen=True, gc=False):
-    """A shard is the part of a queue that lives on one cache server. `storage_id` identifies it and its generation."""
+    """A shard is the part of a queue that lives on one cache server. Its messages are stored and cached under
+    `storage_id`, which changes with each purge (a new generation)."""
 
     storage_id: int
     is_fifo: bool = False
     number: int = 0
-    """Its number in the queue's layout."""
+    """The shard's number within its queue, from 0."""
     term: int = 0
-    """Set only on a cache server, see `cqs.sharding.server_list`."""
+    """A number that changes whenever the shard moves to another cache server, so that old data there is never used. It
+    is set only in calls to a server (`cqs.sharding.server_list`)."""
 
 
 def shard_of(queue: Queue) -> Shard:

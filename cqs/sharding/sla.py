@@ -1,4 +1,5 @@
-"""What a queue's tags promise: how many shards it may have, and what one of them should carry (the KPIs of EQS)."""
+"""The limits that a queue's tags give the autoscaler: how many shards the queue may have, and how much one shard should
+carry (the KPIs of the EQS paper)."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ class Sla(msgspec.Struct, frozen=True, kw_only=True):
         return max(traffic.rate / self.rate, traffic.bandwidth / self.bandwidth)
 
     def weigh_clients(self, load: Load) -> float:
-        """Returns how many shards its producers and listeners fill."""
+        """Returns how many shards the load's sending clients and waiting receives fill."""
         return (load.producer_count + load.listeners) / self.clients
 
     def weigh_latency(self, traffic: Traffic) -> float:
@@ -39,8 +40,8 @@ class Sla(msgspec.Struct, frozen=True, kw_only=True):
         return traffic.latency_ms / self.latency_ms if traffic.timed >= TIMED_RATE_MIN else 0
 
     def count_needed(self, load: Load, writable: int) -> int:
-        """Returns how many shards would keep the limits if the load were even, whatever the range. One more, if one is
-        slow."""
+        """Returns how many shards would keep the limits if the load were even, whatever the range. If a shard is too
+        slow, the result is at least one more than the `writable` shards that take sends now."""
         is_slow = any(self.weigh_latency(traffic) > 1 for traffic in load.shards.values())
         needed = max(1, self.weigh(load.total), self.weigh_clients(load), writable + 1 if is_slow else 0)
         return min(math.ceil(needed), SHARDS_MAX + 1)
