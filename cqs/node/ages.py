@@ -1,5 +1,6 @@
-"""Finds a shard's oldest message in the store where the cache can't tell. The store's order of addresses is the order
-of arrival, so sends and receives need to keep no index for it.
+"""Finds the age of a shard's oldest message for the metrics, from the store where the cache can't tell. The store
+orders messages by address, an id that begins with the time of arrival, so sends and receives need to keep no index for
+it.
 
     the cache has looked at every message ──► nothing is read
     it has looked at a sample ──────────────► the store is searched for an older one (`counts.complete_age`)
@@ -41,7 +42,7 @@ SCANNED_MAX, COUNTED_MAX = 10_000, 1_000
 SLACK_MS = 1_000
 """The time in an address may be a little later than the sent time."""
 PAUSE_FACTOR = 9
-"""After a queue it pauses so many times as long as that took, up to PERIOD_MS."""
+"""The pause after a queue, as a multiple of the time that its search took, up to PERIOD_MS."""
 
 
 @dataclass(slots=True)
@@ -63,7 +64,7 @@ class AgeFinder:
     def __init__(self, engine: Engine, build_depth: Callable[[Queue, Sequence[Counts]], Depth]) -> None:
         self._engine, self._build_depth = engine, build_depth
         self._searches: dict[int, _Search] = {}
-        """By storage id."""
+        """The state of each shard's search, by storage id."""
 
     async def run(self) -> None:
         """Makes a round every PERIOD_MS, for ever. In a large cluster, most nodes pause for longer, as they do between
@@ -120,8 +121,8 @@ class AgeFinder:
             engine.metrics.depths.put(self._build_depth(queue, counts))
 
     def _choose_end(self, queue: Queue, summary: ShardSummary) -> int:
-        """Returns an address just above the cache's oldest message, which its next sample may miss. That of a dead
-        letter says when it was moved, so it sets no bound."""
+        """Returns an address just above the cache's oldest message, which its next sample may miss. The address of a
+        dead letter says when it was moved, so it sets no bound."""
         end_ms = self._engine.clock.now_ms() - PERIOD_MS
         if summary.counts.oldest_ms is not None and not self._engine.registry.sources(queue, "", 1):
             end_ms = min(end_ms, summary.counts.oldest_ms + SLACK_MS)

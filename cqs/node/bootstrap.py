@@ -1,6 +1,6 @@
 """Prepares a starting node to serve. If another node serves, and so maintains the caches, they are used as they are.
-Otherwise they may be older than the store, and one of the nodes that are starting drops every shard. It fills none:
-that is left to their first use, and for queues that hold messages to the counts and the sweep.
+Otherwise they may be older than the store, and one of the nodes that are starting drops every shard. It fills none from
+the store. A shard is filled at its first use, or when a background count or scan finds that it holds messages.
 
     node A, first                   node B                          node C, later
     ─────────────                   ──────                          ─────────────
@@ -9,7 +9,7 @@ that is left to their first use, and for queues that hold messages to the counts
     drop all ════════════ serves ─► use what is there, once all nodes
                                     use one list of cache servers
 
-A node that has stood by for a rival joins in the same way (`cqs.cluster.exclusion`).
+A node that has stopped serving for a rival, a node with another cache, joins in the same way (`cqs.cluster.exclusion`).
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ _log = structlog.get_logger("cqs.bootstrap")
 
 
 async def start(engine: Engine) -> None:
-    """Loads the queues, makes new addresses higher than every stored one, and sees to the caches. A queue whose cache
-    is unreachable is filled later; no queue's home moves. Raises StoreUnavailable, OutcomeUnknown; CannotStart while a
-    node with another cache serves."""
+    """Loads the queues, makes new addresses (message ids) higher than every stored one, and sees to the caches. A queue
+    whose cache is unreachable is filled later; no queue moves to another data centre. Raises StoreUnavailable,
+    OutcomeUnknown; CannotStart while a node with another cache serves."""
     engine.addresses.raise_above(await engine.store.highest_address())
     for queue in await _read_queues(engine):
         engine.registry.put(queue)
@@ -102,8 +102,8 @@ async def try_join(engine: Engine) -> bool:
 
 
 async def _outdate_redis(engine: Engine) -> bool:
-    """Gives all shards in Redis new terms when a node without Redis serves, so that a paused node does not trust them
-    when it wakes. Returns False if it must be repeated."""
+    """Gives all shards in Redis new keys (terms) when a node without Redis serves, so that a paused node does not trust
+    them when it wakes. Returns False if it must be repeated."""
     coordination = engine.cluster.coordination
     servers = await coordination.read_server_list()
     return servers is None or await coordination.replace_server_list(servers.renew_terms())

@@ -35,8 +35,8 @@ async def drain(engine: Engine) -> Drained:
 
 
 def hand_over(election: Election) -> None:
-    """Asks the active server of a pair to end its term soon. Raises UnsupportedOperation if no other server could begin
-    the next."""
+    """Asks the active server of a pair to become the standby soon. Raises UnsupportedOperation if no other server could
+    take over."""
     if not list_standbys(election.servers):
         raise UnsupportedOperation("No standby could take over, so this server stays active. `cqs doctor` says why.")
     election.hand_over_requested.set()

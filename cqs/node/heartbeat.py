@@ -1,10 +1,13 @@
-"""The two loops of a node with peers. The heartbeat has its own, so that slow work does not make the node look dead.
+"""Runs a cluster node's two periodic loops: its heartbeat, and its work with the other nodes. The heartbeat has its
+own, so that slow work does not make the node look dead.
+
+Announcements tell all nodes of a change, such as a new queue. Dirty marks warn them that a cache has missed a write.
 
     heartbeat    renew membership ──► follow the list of cache servers ──► fail over
     work         send announcements ──► receive and apply them ──► dirty marks ──► take or renew leadership
 
-An unreachable store is logged once per outage. The node keeps its state meanwhile; its leases expire by themselves.
-A node that stands by only tries to join again (`cqs.cluster.exclusion`).
+An unreachable store is logged once per outage. The node keeps its state meanwhile; its leases expire by themselves. A
+node that stands by, because a node with another cache serves, only tries to join again (`cqs.cluster.exclusion`).
 """
 
 from __future__ import annotations

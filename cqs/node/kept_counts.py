@@ -1,4 +1,7 @@
-"""Counts the kept copies of each topic (`cqs.service.topics.kept`) for scrapes, which must not wait for the store."""
+"""Counts each topic's kept copies in the background, since a scrape of the metrics must not wait for the store.
+
+A kept copy is a published message that neither a subscriber nor its dead-letter queue took. It waits in an internal
+queue (`cqs.service.topics.kept`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds the tenants with the most ready messages in each pool that has series, so that no scrape has to.
+"""Finds the tenants with the most ready messages in the background, so that no scrape of the metrics has to.
+
+It covers each pool (a queue whose tenants take turns) that has metric series of its own. A tenant is a message group id
+up to the first `/`.
 
 The cache lists tenants only by name. A round reads PAGES_MAX pages, shared among the pools that have ready
 messages, and one more for each shard. In a pool with more tenants, the next round goes on where this one ended, and
@@ -24,7 +27,7 @@ ROUND_S = 15.0
 TENANTS_MAX = 10
 PAGES_MAX = 20
 PAUSE_FACTOR, PAUSE_S_MAX = 9, 0.1
-"""After a page it pauses for so many times as long as the page took, up to the maximum."""
+"""The pause after a page, as a multiple of the time that the page took, and the longest pause."""
 
 
 async def run(engine: Engine, is_reporting: Callable[[], bool]) -> None:

@@ -2,7 +2,7 @@
 audit can tell a lost message from a waiting one. A time that is too late would be a false alarm.
 
 Each read of a queue starts where the last one ended, so that it passes over deleted messages only once. But a message
-may be stored after a read has passed its address:
+may be stored after a read has passed its address, the time-ordered id by which the store sorts it:
 
     send        takes the address of m ─────────────────────────► stores m, reports it
     this loop                 reads the clock, finds nothing, records                   next read: from m on
@@ -10,12 +10,13 @@ may be stored after a read has passed its address:
 The first record does not cover m, which was reported after its time. For the next read, a standalone node learns of m
 from its own journal. In a cluster the records stay LATE_MS_MAX behind, and the store finds what is later still.
 
-A queue is read after a start, and then from each send until a record shows it empty. In a cluster the node that sweeps
-does that, and learns of sends from their marks. With several data centres nothing is recorded: a message that one has
-acknowledged may be missing in the other for any length of time.
+A queue is read after a start, and then from each send until a record shows it empty. In a cluster the node that
+maintains the caches does that. It learns of sends from marks, records that each node stores for the queues that it
+sends to. With several data centres nothing is recorded: a message that one has acknowledged may be missing in the other
+for any length of time.
 
-Each round ends with a record for all queues together, which tells the audit of a window how far back it must read. A
-send may have failed to set its mark, so in a cluster that record is no later than the last pass over every queue.
+Each round ends with a record for all queues together, which tells the audit of a time window how far back it must read.
+A send may have failed to set its mark, so in a cluster that record is no later than the last pass over every queue.
 """
 
 from __future__ import annotations
@@ -36,13 +37,13 @@ from cqs.util.tasks import report_failure
 
 PERIOD_MS = 60_000
 PAUSE_S, PAUSE_FACTOR = 0.01, 9
-"""It pauses before each read, and after it for so many times as long as the read took, up to PERIOD_MS."""
+"""The pause before each read, and the pause after it as a multiple of the read's duration, up to PERIOD_MS."""
 UNSEEN_AT_ONCE = 200
 """In a cluster, a round reads so many of the queues that have no record yet and no mark."""
 PASS_MS = 1_800_000
 """In a cluster, the queues without a mark are read again after this time."""
 QUEUES_AT_ONCE = 1_000
-"""After so many, requests get their turn."""
+"""How many queues are handled before the event loop serves requests again."""
 _log = structlog.get_logger("cqs.journal")
 
 
@@ -81,7 +82,7 @@ class OldestRecorder:
 
     async def step(self) -> None:
         """Records the oldest message of each queue that is due, and then of all together. A queue that can't be read
-        gets no record, and is read again in the next one."""
+        gets no record, and is read again in the next round."""
         clock, cluster, problem = self._engine.clock, self._engine.cluster, ""
         self._take_arrivals()
         if cluster.homes is not None or not cluster.maintenance.is_held:

@@ -1,4 +1,7 @@
-"""Records which servers ran when, so that the audit misses a journal even if no line of it has arrived.
+"""Records which servers ran when, so that the audit notices a missing journal even if no line of it has arrived.
+
+A run is one server's time from its start to its end. In a pair, a term is the numbered period for which one server is
+active.
 
 The record is a checkpoint in the store, one for each data centre. The first server with a journal creates it. From then
 on each server enters its run before it serves, and copies all entries into its journal, if it has one.
@@ -8,8 +11,8 @@ on each server enters its run before it serves, and copies all entries into its 
     a pair        the next term                            the number of its term, which is left out
     a cluster     a node that misses its heartbeats        its heartbeats
 
-A node that was only paused or cut off is taken for dead too. Whoever first sees its heartbeat again takes the end back.
-A record that can't be written keeps no server from serving: it tries again.
+A node that was only paused or cut off is taken for dead too. Whoever first sees its heartbeat again records its run as
+not ended. A record that can't be written keeps no server from serving: it tries again.
 """
 
 from __future__ import annotations
@@ -64,10 +67,10 @@ class RunRecorder:
             term=cluster.election.takeovers if cluster.election else 0,
         )
         self._runs: _Runs | None = None
-        """As last read; None = not yet."""
+        """This data centre's runs as last read, or None before the first read."""
         self._remote_runs: _Runs = {}
         self._remote_nodes: list[Node] = []
-        """Those of data centres that keep no record."""
+        """The live nodes of other data centres that keep no record."""
         self._absences: dict[str, int] = {}
         self._journaled: set[Run] = set()
         self._read_s = self._repeated_s = self._clock.monotonic_s()

@@ -8,10 +8,10 @@ Since nobody has received m in between, that receive should have got it or anoth
 merely faster raise no alarm. Any delivery by this node ends a stall. A check that can't read the store counts as one
 that finds m, unless the cache has nothing ready or in flight, and nothing was set aside as damaged.
 
-The store says which messages there are, since the cache may be the broken part. The cache can only excuse: it may know
-of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages. If none is deliverable, it
-also reads as many from where the last check ended.
-Queues that deliver are never checked, and of those where the cache has nothing ready, only a few in each round.
+The store says which messages there are, since the cache may be the broken part. The cache can only clear a suspicion:
+it may know that a message is in flight when the store does not. A check reads a shard's oldest SCANNED_MAX messages. If
+none is deliverable, it also reads as many from where the last check ended. Queues that deliver are never checked. Of
+the queues whose cache has nothing ready, each round checks only a few.
 """
 
 from __future__ import annotations
@@ -32,16 +32,17 @@ from cqs.sharding.shard import shard_of
 from cqs.util.tasks import report_failure
 
 STALL_S = 30.0
-"""Longer than a receive waits."""
+"""How long a deliverable message must go undelivered before its queue counts as stalled. This is longer than a receive
+waits."""
 CHECK_S, RECHECK_S = 10.0, 60.0
 """The pause between rounds, and after a check that found nothing deliverable."""
 ASKED_S = 300.0
 """A queue without a receive for so long is no longer being asked."""
 SCANNED_MAX = 1_000
 UNSUSPECTED_MAX = 5
-"""Checks in a round of queues where the cache has nothing ready."""
+"""How many queues with nothing ready in the cache are checked in one round."""
 PAUSE_FACTOR = 9
-"""After a check it pauses so many times as long as that took, up to CHECK_S."""
+"""The pause after a check, as a multiple of the time that the check took, up to CHECK_S."""
 _log = structlog.get_logger("cqs.stalls")
 
 

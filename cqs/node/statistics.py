@@ -1,5 +1,8 @@
 """The node's own statistics: samples for charts, snapshots for scrapes, and health.
 
+A depth is a queue's message counts. A ring is the buffer of samples behind a chart. A queue "has series" if the metrics
+report it under its own name; the others are summed as `_other`.
+
     every 5 s    count the active queues ──► depths ──► rings (node, and each queue with traffic or messages)
     a scrape     recount the queues with series ──► snapshot ──► text, in a thread
 
@@ -10,7 +13,8 @@ holds for all nodes but the one that reports depths: they spread a round over se
 count no more than a few nodes would (`cqs.cluster.roster`).
 
 Each round also counts IDLE_MAX of all queues in turn, for backlogs that this node does not know of
-(`cqs.coherence.activity`). With peers, the first round counts all queues, as does each while marks are incomplete.
+(`cqs.coherence.activity`). With peers, the first round counts all queues, and so does every round while older nodes may
+send without marking their queues as active.
 """
 
 from __future__ import annotations
@@ -65,9 +69,9 @@ class Totals(NamedTuple):
 
     queues: int
     depth: Counts
-    """As last sampled."""
+    """The message counts of these queues, as last sampled."""
     waiting: int
-    """Long polls."""
+    """The number of long polls that wait on this node."""
 
 
 def compute_totals(engine: Engine) -> Totals:
@@ -101,7 +105,7 @@ class Sampler:
         self._due: deque[Queue] = deque()
         """What is left of the current round of counts."""
         self._share = 0
-        """How many of this round a pass counts on a node that does not report depths."""
+        """How many of this round's queues one pass counts, on a node that does not report depths."""
         self._in_turn: Iterator[Queue] = iter(())
         self._is_first_round = not engine.cluster.is_standalone
         self._samples = 0
@@ -206,9 +210,9 @@ def _admit(engine: Engine) -> None:
 
 
 async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary | None]:
-    """Counts these queues now, each over its readable shards; None = the cache of one is unreachable. Records depths.
-    A queue of which the cache has lost a shard is absent, and keeps its last depth. An empty one has a depth only if it
-    has series."""
+    """Counts these queues now, each over its readable shards, and records their depths. Returns a summary for each, or
+    None if the cache of one of its shards is unreachable. A queue of which the cache has lost a shard is absent, and
+    keeps its last depth. An empty one has a depth only if it has series."""
     shards = [shard for queue in queues for shard in queue.list_shards()]
     try:
         summaries, lost = await _survey_shards(engine, shards)
@@ -290,7 +294,7 @@ def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
 
 async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     """Collects a scrape's figures in the event loop: queues with series are counted now, the others as last sampled.
-    `is_public`: it is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
+    With `is_public`, the snapshot is for a stranger (`cqs.util.disclosure`), who learns no tenant's name."""
     metrics = engine.metrics
     is_leader = metrics.is_leader()
     depths = await admitted_depths(engine, _list_paused_without_series(engine)) if _reports_depths(engine) else None

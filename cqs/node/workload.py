@@ -1,4 +1,5 @@
-"""Adds to the journal what a replay needs besides the events: the settings of queues, and how long calls took."""
+"""Adds the settings of queues and the durations of calls to the journal. A replay of the recorded traffic needs them
+besides the messages' events."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from cqs.service.engine import Engine
 from cqs.service.queue_attributes import to_attributes
 
 _QUEUES_MAX = 100_000
-"""With more queues in use, some are described more often."""
+"""How many queues are remembered as described. With more queues in use, some are described more often."""
 _BOUNDS_MS = [1_000 * bound for bound in (*REQUEST_SECONDS.bounds, REQUEST_SECONDS.bounds[-1])]
 
 
