@@ -1,1 +1,2 @@
-"""The rules of SQS: one operation or group of operations per file, each a function of the `Engine`."""
+"""Implements the rules of SQS and SNS. Each file has one operation or a group of them, as functions that take the
+`Engine`, which holds the node's store, cache and other components."""

@@ -1,11 +1,11 @@
-"""Changes to messages chosen by id, without receiving them: the console's manual repairs, ResendMessage and
-ChangeMessages.
+"""Changes messages that are chosen by id, without receiving them. It serves ResendMessage, ChangeMessages and the
+console's manual repairs.
 
     resend:  find ──► send (a new message, durable) ──► on request: delete the original
 
 A crash between the two leaves both messages, never none. On a FIFO queue the copy gets a new deduplication id unless
-one is given. If the copy is a duplicate of an earlier message, nothing new was sent, so the original stays.
-In a pool the copy keeps its key and is never a duplicate. The copy of a job keeps the job's id.
+one is given. If the copy is a duplicate of an earlier message, nothing new was sent, so the original stays. In a pool
+the copy keeps its deduplication key (`cqs.key`), but is never a duplicate. The copy of a job keeps the job's id.
 
 `change` handles each message separately. One that is gone by then, or in another state, is skipped and reported.
 """
@@ -62,7 +62,7 @@ class Resent(msgspec.Struct, frozen=True):
     is_original_deleted: bool
     is_duplicate: bool = False
     is_expiry_removed: bool = False
-    """The job had expired, so that no worker would have run an exact copy."""
+    """Whether the job's expiry was removed from the copy. It had passed, so no worker would have run an exact copy."""
 
 
 async def resend(
@@ -127,6 +127,7 @@ def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits, *
 
 
 IDS_MAX = 1_000
+"""The most message ids that one call may name."""
 
 
 class Change(StrEnum):
@@ -162,10 +163,10 @@ class Miss(NamedTuple):
 async def change(
     engine: Engine, queue: Queue, message_ids: Sequence[str], what: Change, sender_id: str, hide_ms: int = 0
 ) -> list[Miss]:
-    """Changes messages, and returns those that it missed. `sender_id` becomes the sender of messages that
-    are sent again; `hide_ms` applies to HIDE. DELETE and HIDE are idempotent; a hastened message no longer exists under
-    its old id. Raises UnsupportedOperation; a failure before the first change as it is, and a later one as
-    OutcomeUnknown, which says how many had been changed."""
+    """Changes messages, and returns those that it missed. `sender_id` becomes the sender of messages that are sent
+    again; `hide_ms` applies to HIDE. DELETE and HIDE are idempotent; a hastened message no longer exists under its old
+    id. Raises UnsupportedOperation. An error before the first change is passed on. A later error becomes
+    OutcomeUnknown, which says how many messages had been changed."""
     if what is Change.HASTEN and queue.settings.is_fifo:
         raise UnsupportedOperation(
             f"{queue.name} is a FIFO queue, with one delay for all messages. Shorten its DelaySeconds instead."

@@ -1,12 +1,16 @@
-"""How many messages a queue holds. Counts come from the cache, so they depend on what an absent shard means:
+"""Counts the messages of queues.
+
+Counts come from the cache. A shard (one part of a queue) may be absent from it, and is then either empty or lost. To
+fill a shard is to load it from the store. What happens to an absent shard depends on the caller, and on whether its
+queue is active, which means recently sent to or known to hold messages:
 
     somebody asks for this queue's counts ──► it is filled and counted; else the store is counted, or the call fails
     a listing or a sample, an active queue ──► lost: filled one after another, for a few seconds per count
     a listing or a sample, any other queue ──► taken for empty (`cqs.coherence.activity`)
 
 Without the refill, the counts of a backlog that nobody touches would stay 0 after Redis has lost it, and an autoscaler
-that starts consumers by those counts would start none. Where several data centres share the store, only shards at home
-here are filled, since a fill moves a home.
+that starts consumers by those counts would start none. Where several data centres share the store, a node fills only
+the shards that its own data centre serves, since a fill would take a shard over from the other.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
 
 FILL_WAITS_MS = (2, 5, 10, 20, 50, 100, 200, 400, 600, 600)
-"""A count looks again after each of these, until its shard is filled."""
+"""The pauses between checks of whether a shard has been filled."""
 STORED_MAX = 20_000
 """How many messages of a shard one call counts in the store."""
 _SUMMED = [name for name in Counts.__struct_fields__ if name not in ("oldest_ms", "head_ms")]
@@ -101,7 +105,8 @@ def add_counts(shards: Sequence[Counts]) -> Counts:
 
 
 def complete_age(engine: Engine, shard: Queue, summary: ShardSummary) -> ShardSummary:
-    """Returns the snapshot with the age that the store gave (`cqs.node.ages`), if the cache only has a sample."""
+    """Returns the summary with the time of the oldest message corrected from the store (`cqs.node.ages`), if the cache
+    knows it only from a sample."""
     stored_ms = engine.metrics.depths.stored_oldest_ms.get(shard.storage_id)
     if stored_ms is None or summary.is_age_exact:
         return summary

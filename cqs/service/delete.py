@@ -1,8 +1,9 @@
-"""DeleteMessage. Acknowledged when no node can deliver the message any more. With a pop's handle it does nothing.
+"""Implements DeleteMessage, which is acknowledged when no node can deliver the message any more. The handle of a pop (a
+receive that has already deleted its messages) does nothing.
 
 On a standard queue any receipt handle of the message deletes it, even an old one (as on SQS). On a FIFO queue only the
-current lease may. The lease is fenced first, so that it can't expire and the message go to another consumer while the
-delete is on its way to the store:
+handle of the current lease may, which is the latest receive's hold on the message. The lease is first fenced, that is,
+extended, so that it can't expire and the message go to another consumer while the delete is on its way to the store:
 
     consumer A                     clock                     consumer B            without the fence
     ──────────                     ─────                     ──────────

@@ -1,4 +1,5 @@
-"""Keeps `Queue.is_single_delivery` in step with the tag `cqs:delivery`."""
+"""Keeps `Queue.is_single_delivery` in step with the tag `cqs:delivery`. In single delivery, a receive deletes its
+messages before it returns them."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ from cqs.service.engine import Engine
 
 def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """Returns `after` in the mode that its tags now ask for. `before` is None for a new queue. Raises
-    InvalidParameterValue; UnsupportedOperation where the promise can't be kept."""
+    InvalidParameterValue; UnsupportedOperation if this deployment can't guarantee single delivery."""
     if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
         return after
     is_single = DELIVERY.parse(after.tags) is not None
@@ -21,6 +22,6 @@ def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 
 
 async def apply(engine: Engine, before: Queue, after: Queue) -> None:
-    """After a change of the mode was saved, returns once all nodes know. Never raises."""
+    """Waits until all nodes know of a saved change of the mode. Never raises."""
     if before.is_single_delivery != after.is_single_delivery:
         await engine.coherence.registry_sync.wait_until_synced(is_dropped=False)

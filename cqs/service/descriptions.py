@@ -1,4 +1,4 @@
-"""What a write changes of a queue or a topic, in words for the change log."""
+"""Describes in words how a queue or a topic has changed, for the change log."""
 
 from __future__ import annotations
 

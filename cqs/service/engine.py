@@ -1,4 +1,5 @@
-"""Everything that the operations of the service work with, in one value. `cqs.runtime.wiring` builds it."""
+"""Defines the `Engine`, which holds a node's components and is passed to every operation of the service.
+`cqs.runtime.wiring` builds it."""
 
 from __future__ import annotations
 
@@ -42,27 +43,30 @@ class Tuning:
 
     region: str = "us-east-1"
     is_region_fixed: bool = True
-    """If not, a new queue gets its client's region, and an ARN finds a queue by account and name alone."""
+    """Whether all queues are in `region`. If not, a new queue gets its client's region, and an ARN finds a queue by
+    account and name alone."""
     is_purge_wait_on: bool = True
-    """A second PurgeQueue within 60 s is refused, as on AWS."""
+    """Whether a second PurgeQueue within 60 s is refused, as on AWS."""
     is_recreate_wait_on: bool = False
-    """Creating a queue within 60 s of deleting one of the same name is refused, as on AWS. Off, because tests do
-    that."""
+    """Whether creating a queue within 60 s of deleting one of the same name is refused, as on AWS. It is off by
+    default, because tests do that."""
     is_lenient_attributes: bool = False
-    """CreateQueue passes over unknown attributes, as ElasticMQ and goaws do."""
+    """Whether CreateQueue ignores unknown attributes, as ElasticMQ and goaws do."""
     is_auto_create_on: bool = False
-    """The API creates a missing queue at its first use."""
+    """Whether the API creates a missing queue at its first use."""
     in_flight_max: int = limits.IN_FLIGHT_MAX
     window_size: int = limits.FIFO_LOOKAHEAD
     """How many ready messages of a shard the cache holds."""
     is_leases_on: bool = True
-    """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
+    """Whether standard receives store their leases (until when each message is hidden), without waiting for the write.
+    FIFO receives always do, and wait."""
     is_strict: bool = False
-    """Tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
+    """Whether tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
     is_coalescing_on: bool = True
-    """Concurrent sends, and deletes, of a shard are done as one. Off with tracing: a span belongs to one call."""
+    """Whether concurrent sends, or deletes, of a shard are joined into one batch. It is off with tracing, since a span
+    belongs to one call."""
     is_local: bool = False
-    """The store is a `LocalStore`, and the cache is in this process."""
+    """Whether only this node uses the store (a `LocalStore`), and the cache is in this process."""
     scaling: Periods = field(default_factory=Periods)
     webhook_hosts: AllowedHosts = field(default_factory=AllowedHosts)
     certificate_base_url: str = ""
@@ -96,18 +100,21 @@ class Engine:
     key_ring: KeyRing = field(default_factory=KeyRing)
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
-    """Its listener receives events only if it is, or is part of, `listener`."""
+    """The node's metrics. Their listener receives events only if it is, or is part of, `listener`."""
     raw_store: Store | None = None
     """The store below the encryption of `cqs.coherence.sealing`, or None if that is `store` itself."""
     on_batch: Callable[[str, int, str], None] | None = None
-    """Gets the id of the first message of each SendMessageBatch, their number, and `cqs.events.Line.batch_ids`."""
+    """Reports each SendMessageBatch to the journal. It gets the first message's id, the number of messages, and all
+    ids, separated by spaces, if the batch may have duplicates."""
     consumers: ConsumerListener | None = None
+    """Counts the calls of consumers for the journal, if that records them."""
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
     coherence: Coherence = field(init=False)
-    """Built from the fields above; a copy made by `dataclasses.replace` gets a new one."""
+    """Keeps the cache consistent with the store. It is built from the fields above, and a copy made by
+    `dataclasses.replace` gets a new one."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "cache", fence_private(self.cache, self.cluster.membership.exclusion))

@@ -1,4 +1,5 @@
-"""ExportMessages: lists all that the store has of some shards, one shard after the other, by address.
+"""Implements ExportMessages, which lists all stored messages of some shards, one shard after the other. Messages come
+in the order of their addresses, which are their time-ordered ids in the store.
 
 A message keeps its address whatever happens to it, so one that stays in its queue is listed exactly once. The cache
 decides nothing, and may be empty or unreachable; where it has a message, it only knows its state better.
@@ -6,8 +7,9 @@ decides nothing, and may be empty or unreachable; where it has a message, it onl
     1 ├─────── listed ───────┼─ found ─┼───── scanned next ─────┼───────── later ─────────┤ not listed
                                      start                     stop                      end
 
-Scans begin at 1, since from 0 a store may skip what was replicated late. They then meet all that was deleted lately, so
-a scan that takes too long is repeated with an earlier `stop`. `end` lets a listing finish beside faster senders.
+Scans begin at address 1, since from 0 a store may skip messages that were replicated late. A scan then has to pass all
+recently deleted messages, so one that takes too long is repeated with an earlier `stop`. `end` is fixed when a shard is
+begun, so that a listing finishes even if senders are faster.
 """
 
 from __future__ import annotations
@@ -34,6 +36,7 @@ from cqs.util.aio import with_timeout
 COUNT_MAX = 1_000
 SCAN_S_MAX = 8.0
 NARROW_BY = 8
+"""The factor by which a range of addresses shrinks after its scan has timed out with no result."""
 
 
 class Cursor(NamedTuple):

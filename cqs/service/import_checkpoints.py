@@ -1,4 +1,6 @@
-"""ContinueImport: stores a batch of an import and moves the import's checkpoint, as if in one step.
+"""Implements ContinueImport, which lets an interrupted import resume without duplicates. It stores a batch of messages
+and advances the import's checkpoint, as if in one step. A checkpoint is a text in which the client notes how far it has
+got, and an address is a message's id in the store.
 
 The store has one record for each unfinished import and queue. It changes only by conditional writes:
 
@@ -9,7 +11,7 @@ The store has one record for each unfinished import and queue. It changes only b
 A batch that was stored in part is thus not completed out of order. The next call changes the record before it deletes.
 So a node that was only slow can't reach B any more, and its late append loses to the delete.
 
-The record's name has the queue's storage id, so after a purge an import begins anew.
+The record's name has the queue's storage id, which changes at each purge, so after a purge an import begins anew.
 """
 
 from __future__ import annotations
@@ -42,7 +44,8 @@ async def advance(
     engine: Engine, queue: Queue, import_id: str, old: str, new: str, imports: Sequence[Imported], sender_id: str
 ) -> str:
     """If the import's checkpoint is `old`, stores the checked messages and makes it `new`. Returns the checkpoint as it
-    is then, or "" if there is none. Safe to repeat. Raises as `import_messages.store`."""
+    is then, or "" if there is none. Safe to repeat. Raises StoreUnavailable, or OutcomeUnknown if messages may have
+    been stored."""
     name = f"import {queue.storage_id} {import_id}"
     text = await engine.store.read_checkpoint(name)
     record = msgspec.json.decode(text or "{}", type=_Record)

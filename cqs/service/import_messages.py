@@ -1,8 +1,9 @@
-"""ImportMessages: stores messages that come from another queue or server, with their past.
+"""Implements ImportMessages, which stores messages from another queue or server together with their history, such as
+their receive counts.
 
 Each is a new message with a new id, and retention counts from now. To the store, the cache and the event listeners it
-is an ordinary send. As in a move between queues, a FIFO message claims only a sequence number: its deduplication id is
-kept but not compared, since two messages that were sent more than five minutes apart may share one.
+is an ordinary send. As in a move between queues, a FIFO message gets only a new sequence number: its deduplication id
+is kept but not compared, since two messages that were sent more than five minutes apart may share one.
 """
 
 from __future__ import annotations
@@ -50,8 +51,8 @@ class Part(NamedTuple):
 
 
 def check(given: MessageInput, settings: Settings) -> None:
-    """Checks an imported message as `message_rules.check` does, but without the rules that a queue may have got after
-    it took the message."""
+    """Checks an imported message by the rules of a send. The queue's own size limit and its demand for a deduplication
+    id do not apply, since they may have been set after the message was sent."""
     for added in filter(failure.is_added, given.attributes):
         message_rules.check_attribute(added)
     own = failure.remove_failure(given.attributes)
@@ -110,8 +111,8 @@ def _relax(settings: Settings) -> Settings:
 
 def _build_message(queue: Queue, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
     """Builds the stored form of an imported message. A FIFO queue delays every message from its sent time, so that is
-    set back by the part of the delay that is over. An expired message stays so where that makes it a dead letter;
-    elsewhere it would be lost."""
+    set back by the part of the delay that is over. An expired message stays expired only if the queue moves such
+    messages to its dead-letter queue; elsewhere it would be lost."""
     given, settings, is_fifo = one.given, queue.settings, queue.settings.is_fifo
     delay_max_ms = settings.delay_ms if is_fifo else settings.retention_ms if queue.pool else limits.DELAY_S_MAX * 1_000
     delay_ms = min(max(one.visible_ms - now_ms, 0), delay_max_ms)

@@ -1,5 +1,5 @@
-"""Messages written one per line, for `cqs send --lines` and the console. The user names the format; it is never
-guessed, since any JSON object may be somebody's body.
+"""Parses messages that are written one per line, for `cqs send --lines` and the console. The user names the format; it
+is never guessed, since any JSON object may be somebody's body.
 
     text    the line is the body
     json    {"body": "…", "delay": 5, "group": "…", "dedup_id": "…",

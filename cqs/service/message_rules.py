@@ -18,7 +18,8 @@ from cqs.message import Attribute
 from cqs.queue import Settings
 
 NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
-"""Unambiguous, so that matching takes linear time: a value has up to a million digits."""
+"""Matches the value of a Number attribute. The pattern is unambiguous, so that matching takes linear time: a value has
+up to a million digits."""
 _PLAIN = b"\t\n\r" + bytes(range(0x20, 0x7F))
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
 NO_DEDUP_ID = (

@@ -21,8 +21,8 @@ SECONDS_MAX = limits.RETENTION_S_MAX
 
 
 async def pause(engine: Engine, queue: Queue, seconds: int | None) -> Queue:
-    """Stops deliveries for so long, or until `resume`, and returns the changed queue. It replaces an earlier pause.
-    Raises InvalidParameterValue, UnsupportedOperation, and as `edit`."""
+    """Stops deliveries for `seconds`, or until `resume` if that is None, and returns the changed queue. It replaces an
+    earlier pause. Raises InvalidParameterValue, UnsupportedOperation, and as `edit`."""
     if engine.tuning.is_strict:
         raise UnsupportedOperation("A server that runs with --strict can't pause a queue, since Amazon SQS can't.")
     if seconds is not None and not 1 <= seconds <= SECONDS_MAX:

@@ -4,8 +4,8 @@
 
 A page ends after `count_max` matches, `scan_max` messages scanned, or PAGE_BYTES_MAX of their bodies, matching or not,
 whichever comes first, and says where the next page continues. Messages that come or go meanwhile may be seen or missed;
-none is seen twice, since a page continues above the last address. (Browsing, for people, continues after the last
-message wherever it stands now, and may show a message twice if it moved to the front.)
+none is seen twice, since a page continues above the last address, which is a message's time-ordered id. (Browsing, for
+people, continues after the last message wherever it stands now, and may show a message twice if it moved to the front.)
 """
 
 from __future__ import annotations
@@ -93,12 +93,14 @@ class Peeked(msgspec.Struct, frozen=True):
 
     @property
     def address(self) -> str:
-        """The text by which `find` finds it at any depth. The id that a moved message has kept needs a search."""
+        """The message's address as text, by which `find` finds it in a queue of any depth. A moved message keeps its
+        old id, which differs from its address and needs a search."""
         return ids.text_of(self.message.address)
 
     @property
     def total_receives(self) -> int:
-        """Its receives here and in the queues that it came from, as ApproximateReceiveCount counts them."""
+        """The number of its receives here and in the queues that it came from, as ApproximateReceiveCount counts
+        them."""
         return self.message.earlier_receives + self.receive_count
 
 
@@ -112,7 +114,8 @@ class PeekPage(msgspec.Struct, frozen=True):
 
 
 def is_by_zone(queue: Queue, wanted: Filter) -> bool:
-    """Returns whether `peek` reads a pool's own index: zone by zone, with cursors that are no addresses."""
+    """Returns whether `peek` reads a pool's index of zones (message groups). Its cursors are then positions in that
+    index, not addresses."""
     return queue.pool is not None and (wanted.group is not None or wanted.tenant is not None)
 
 
@@ -222,8 +225,8 @@ async def browse(engine: Engine, queue: Queue, state: State, count: int, after: 
 
 async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool = False) -> Peeked:
     """Returns the message with this address as text, or else what `search` finds: a moved message or a job by its id.
-    `is_acting` says that the caller will change it, which may move the queue's home here. Raises ResourceNotFound,
-    CacheUnavailable, StoreUnavailable."""
+    `is_acting` says that the caller will change it, which may make this data centre the one that serves the queue.
+    Raises ResourceNotFound, CacheUnavailable, StoreUnavailable."""
     filler, address = engine.coherence.filler, ids.parse(message_id.lower())
     for shard in queue.list_readable():
         await (filler.fill if is_acting else filler.fill_for_peek)(shard)
@@ -251,7 +254,8 @@ async def search(
 ) -> tuple[dict[str, Peeked], bool]:
     """Searches for messages or jobs by id. Returns those found, and whether the others are surely absent. No index has
     them, so this reads up to SCAN_MAX messages of each state, first those stored since the oldest id was made. With a
-    pool's `zone`, only its messages count, and as many of them are read before. Raises as `peek`."""
+    pool's `zone`, only the messages of that group count, and up to SCAN_MAX of them are read first. Raises as
+    `peek`."""
     found: dict[str, Peeked] = {}
     missing = set(wanted)
     since_ms = min(map(ids.read_time_ms, wanted))
@@ -319,8 +323,8 @@ def _check(parameter: str, value: int, value_max: int) -> None:
 async def with_messages(
     engine: Engine, account: str, prefix: str, after: str, limit: int | None
 ) -> tuple[list[Queue], bool]:
-    """Returns the queues that hold messages in any state, as `Registry.page`, and whether there may be more. Raises
-    CacheUnavailable."""
+    """Returns the queues that hold messages in any state, with this prefix and in the order of their names from above
+    `after`, and whether there may be more. Raises CacheUnavailable."""
     found: list[Queue] = []
     wanted = limit or limits.LIST_RESULTS_MAX
     while candidates := engine.registry.page(account, prefix, after, SEARCH_PAGE):

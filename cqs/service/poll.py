@@ -1,9 +1,12 @@
-"""One poll of a receive: takes messages without waiting for any.
+"""Performs one poll of a receive, which returns the messages that are ready and waits for none.
+
+A take is the atomic cache operation that chooses ready messages and hides them. A lease is the stored record of how
+long a message stays hidden.
 
     choose a shard ──► take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles
 
-A pop deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to a dead-letter
-queue. A poll of a paused queue takes nothing.
+A pop is a receive that deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to
+a dead-letter queue. A poll of a paused queue takes nothing.
 """
 
 from __future__ import annotations
@@ -30,10 +33,11 @@ from cqs.util.fair_semaphore import Permit
 
 T = TypeVar("T")
 _TAKES_MAX = 100
-"""The most takes of one poll, for the case that all messages taken are dead letters or damaged, or that the window has
-run dry."""
+"""The most takes of one poll, for the case that all messages taken are dead letters or damaged, or that the cache has
+run out of messages while the store has more."""
 _TOP_UP_S_MAX = 2.0
-"""How long a poll waits for such a window, however slow the store is and however many others take what arrives."""
+"""How long a poll waits for the cache to load more messages, however slow the store is and however many others take
+what arrives."""
 
 
 class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
@@ -49,17 +53,18 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     account: str = ""
     """The account of the receive; the number of waiting receives per account is limited."""
     is_waiting: bool = False
-    """The receive sleeps if this poll finds nothing."""
+    """Whether the receive sleeps if this poll finds nothing."""
     is_pop: bool = False
-    """As on a queue with single delivery: the messages are deleted; `visibility_ms` and `attempt_id` have no effect."""
+    """Whether the messages are deleted before they are returned. `visibility_ms` and `attempt_id` then have no
+    effect."""
     permit: Permit | None = None
     """Reserves memory for the messages; without it there is no limit. The caller gives it empty, and releases it."""
     needs_lease: bool = False
-    """Raises UnsupportedOperation rather than pop."""
+    """Whether the caller needs a lease, so that a poll which would pop raises UnsupportedOperation."""
     turns: int = 1
-    """The poll stands for so many receives: each has a take of its own, and their leases are stored together."""
+    """The number of receives that share this poll. Each has a take of its own, and their leases are stored together."""
     is_cache_only: bool = False
-    """The poll finds nothing rather than take from the store."""
+    """Whether the poll returns nothing, instead of reading the store, when the cache can't serve it."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -78,7 +83,7 @@ class Polled(msgspec.Struct, frozen=True):
     is_over_limit: bool = False
     is_from_store: bool = False
     is_registered: bool = False
-    """Its last take was a waiting one, and found the shard empty."""
+    """Whether the last take found the shard empty, and registered this node for a wake-up."""
     turns: Mapping[int, int] | None = None
     """The number of the take that found each message, by address. It is None if there was only one take."""
 

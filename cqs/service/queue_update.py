@@ -31,7 +31,8 @@ from cqs.service.pools import update as pool_update
 from cqs.service.shards import layout_update
 
 RACES_MAX = 100
-"""Lost races before giving up; more would mean that the store refuses for another reason."""
+"""How often a change is tried while other changes come first. More lost races would mean that the store refuses for
+another reason."""
 
 
 def check_version(queue: Queue, version: int | None) -> None:
@@ -78,8 +79,8 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """Returns `after` with all that follows from its tags. `before` is None for a new queue. Raises
-    InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
+    """Returns `after` with the pause, delivery mode, pool and shards that its tags ask for. `before` is None for a new
+    queue. Raises InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
     after = delivery_update.derive(engine, before, await pause_update.derive(engine, before, after))
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
@@ -154,7 +155,8 @@ def reporting_in_doubt(engine: Engine, queue: Queue) -> Iterator[None]:
 
 async def _save(engine: Engine, queue: Queue) -> bool:
     """Stores the queue's next version, and returns False if another change came first. If the outcome is unknown, reads
-    the queue back: a registry that has missed a purge would send new messages to a generation that is garbage."""
+    the queue back: a registry that has missed a purge would send new messages to the purged generation of the queue,
+    which nobody reads."""
     try:
         return await engine.store.save(queue)
     except OutcomeUnknown:

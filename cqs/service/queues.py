@@ -1,12 +1,15 @@
-"""The life of a queue: create, change, purge, delete, list.
+"""Creates, changes, purges, deletes and lists queues.
 
-Its shard is ready before the queue becomes visible, so no send comes too early:
+The registry is a node's table of queues in memory. A generation counts a queue's purges. Messages are stored and cached
+under a storage id that includes it, so a purge only switches to the next generation.
+
+A queue's part of the cache, its shard, is ready before the queue becomes visible, so no send comes too early:
 
     create   cache shard ready, empty ──► store.create ══► registry.put        (a race lost: the shard is dropped again)
     purge    new shard ready, empty ──► store.save(generation + 1) ══► registry.put ──► old shard dropped
     delete   store.drop ══► registry.discard, waiting receives end ──► shard dropped
 
-A purge concurrent with sends. A send uses the queue as it was when the send began:
+A purge may overlap with sends. A send uses the queue as it was when the send began:
 
     send A (generation 3)             purge                                 send B
     ─────────────────────             ─────                                 ──────
@@ -17,8 +20,8 @@ A purge concurrent with sends. A send uses the queue as it was when the send beg
     answered: sent, and purged        answered
 
 Messages acknowledged before the purge began are gone after it, and messages sent after the purge was answered stay;
-concurrent ones may do either, as on SQS. Deduplication is recorded under the storage id, so a purged queue starts
-without.
+concurrent ones may do either, as on SQS. Deduplication is recorded under the storage id, so a purged queue remembers no
+deduplication ids.
 """
 
 from __future__ import annotations
@@ -225,6 +228,7 @@ def _new_queue(engine: Engine, key: QueueName, region: str, settings: Settings, 
 
 
 def draw_uid(engine: Engine) -> int:
+    """Returns a random uid that no known queue has. It tells a queue from earlier queues of the same name."""
     uids = iter(lambda: engine.rng.getrandbits(UID_BITS), None)
     return next(uid for uid in uids if not engine.registry.has_uid(uid))
 

@@ -1,9 +1,11 @@
-"""ReceiveMessage: polls (`cqs.service.poll`), and waits for messages if there are none.
+"""Implements ReceiveMessage. A receive polls for ready messages (`cqs.service.poll`), and waits if there are none.
 
-Long polling follows `cqs.cache.long_poll`: watch, poll, register, sleep.
+A long poll watches for wake-ups before it first polls, so that it misses none. If it finds nothing, it registers as a
+waiter and sleeps (`cqs.cache.long_poll`).
 
-Sizes are unknown before a take. So each poll first gets a permit for messages of the largest size, and a receive that
-is shed has hidden nothing. A sleeping receive holds no permit.
+A permit reserves memory for the response. Sizes are unknown before the take, in which the cache chooses and hides the
+messages. So each poll first gets a permit for messages of the largest size, and a receive that is refused for overload
+has hidden nothing. A sleeping receive holds no permit.
 """
 
 from __future__ import annotations
@@ -20,8 +22,8 @@ from cqs.service.engine import Engine
 from cqs.service.poll import Delivery, Polled, ReceiveRequest, poll
 
 POLL_S = 1.0
-"""While nothing wakes them (the cache can't, or too many messages are in flight), a queue's waiting receives together
-poll at this interval."""
+"""The interval at which a queue's waiting receives together poll while nothing would wake them, because the cache can't
+or too many messages are in flight."""
 OnDisconnect = Callable[[Callable[[], None] | None], None]
 """Registers what to call when the client disconnects. None removes the callback."""
 
@@ -77,8 +79,8 @@ async def receive_for_all(
     receive for which it then finds nothing has not been counted, and goes on with `receive`. `on_empty` is then called
     if a waiter that registers at once will be woken for the next message.
 
-    Only a plain queue's receives share a take. Cut into parts, one take would give a FIFO group to two receivers, and a
-    pool's zone the turns of others."""
+    Only a plain queue's receives share a take. If one take were divided among them in a FIFO queue, two receivers could
+    get the same group. In a pool, one group would get the turns of others."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
     each, replace = request.count_max, msgspec.structs.replace
     if count > 1:
@@ -186,8 +188,8 @@ async def _wait(
     is_empty: bool,
 ) -> list[Delivery]:
     """Polls and sleeps in turn, until messages arrive or the wait is over. A wake-up that this receive does not use is
-    passed on. So is one after it found messages by chance while this node gets no wake-ups: there may be more. With
-    `is_empty`, it sleeps before its first poll."""
+    passed on. While this node gets no wake-ups, a receive that finds messages also wakes the next receive, since there
+    may be more. With `is_empty`, it sleeps before its first poll."""
     clock, read_path = engine.clock, engine.coherence.read_path
     deadline_s = clock.monotonic_s() + wait_ms / 1000
     request = msgspec.structs.replace(request, is_waiting=True)

@@ -1,11 +1,12 @@
-"""The worker that makes due messages ready again and wakes the receives that wait for them.
+"""Makes messages ready when their delay or visibility timeout ends, which is called revealing them, and wakes the
+receives that wait for them. Each node runs this as a background worker.
 
-The CQS paper scans the whole hidden hash, O(h). Here the cache's `vesting` index names the shards with due work, so
-`reveal` costs only what is due, and idle queues cost nothing.
+The CQS paper scans all hidden messages. Here the cache has an index of shards by the time when their next message is
+due, called `vesting`. So `reveal` costs only what is due, and idle queues cost nothing.
 
-A poll asks how long it is until the next work, and the worker sleeps until then. Delays and visibility timeouts last a
-second or more, so a poll finds them well before they end, whichever node has set them. Only what enters the cache
-just before it is due, as in a fill, may wait for the next poll.
+The worker's poll asks the cache how long it is until the next work, and the worker sleeps until then. Delays and
+visibility timeouts last a second or more, so a poll finds them well before they end, whichever node has set them. Only
+what enters the cache just before it is due, as in a fill, may wait for the next poll.
 
 Nodes that reach the same cache servers take turns by the clock, so together they poll as often as one node would. Each
 also stands in for the next one, which may have died:
@@ -46,7 +47,7 @@ SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
 """The bounds of a pause where the cache is in this process, and a poll costs nothing."""
 TURN_MS, STAND_IN_MS = 200, 50
-"""Cache servers are polled once in a turn."""
+"""The length of a node's turn, in which the cache servers are polled once, and how much later its stand-in checks."""
 
 _log = structlog.get_logger("cqs.revisibility")
 

@@ -1,10 +1,11 @@
-"""SendMessage: checks a message against its queue, and stores it.
+"""Implements SendMessage, which checks a message against the rules of its queue and stores it.
 
     send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
 
 The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`.
 
-A FIFO send first claims its deduplication id, which also assigns its position in the order:
+A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
+earlier message with that id:
 
     sender A                          sender B, same id
     ────────                          ─────────────────
@@ -54,14 +55,15 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     md5_of_system_attributes: str = ""
     sequence: int = 0
     is_duplicate: bool = False
-    """In a pool: the id is that of another message with the same key."""
+    """Whether a pool already had a message with the same deduplication key. `message_id` is then that message's."""
     job_id: str = ""
     """For a duplicate, the job id of the message that has the key."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
-    """Checks one message and stores it durably. `producer` chooses the shard. Raises the SqsError of the rule that the
-    message violates; StoreUnavailable if nothing was stored; OutcomeUnknown if that is not known."""
+    """Checks one message and stores it durably. `producer` names the sending client, and chooses the shard. Raises the
+    SqsError of the rule that the message violates; StoreUnavailable if nothing was stored; OutcomeUnknown if that is
+    not known."""
     (sent,) = await _route(engine, queue, [check(engine, queue, given)], sender_id, producer)
     if isinstance(sent, SqsError):
         raise sent
@@ -69,8 +71,8 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
 
 
 async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
-    """Sends a copy of a message as `send` does, except that in a pool its key does not make it a duplicate; see
-    `Pools.append_copy`."""
+    """Sends a copy of a message as `send` does, except that in a pool its key does not make it a duplicate. `replaced`
+    is the address of a message whose key the copy takes over, or 0."""
     message_rules.check_copy(given, queue.settings)
     if is_pool := queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
@@ -154,15 +156,15 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
 
 
 def get_delay_s_max(engine: Engine, queue: Queue) -> int:
-    """Returns the longest DelaySeconds that the queue takes. A pool allows a message to be delayed as far as its
-    vesting time may lie ahead."""
+    """Returns the longest DelaySeconds that the queue takes. A pool allows a delay of up to its retention period, less
+    an hour."""
     if queue.pool is None or engine.tuning.is_strict:
         return limits.DELAY_S_MAX
     return max(limits.DELAY_S_MAX, (queue.settings.retention_ms - pool_rules.RETENTION_MARGIN_MS) // 1_000)
 
 
 def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
-    """Checks the attributes that a pool reads, and returns the message, delayed until its vesting time at least."""
+    """Checks the attributes that a pool reads, and returns the message, delayed until its `cqs.deliver-at` at least."""
     if not given.attributes:
         return given
     now_ms = engine.clock.now_ms()
@@ -175,7 +177,7 @@ def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> Messag
 
 @lru_cache(maxsize=1_000)
 def _warn_of_seconds(arn: str, minute: int) -> None:
-    """Logs the warning, which the cache limits to one for each queue and minute."""
+    """Logs the warning, which `lru_cache` limits to one for each queue and minute."""
     structlog.get_logger("cqs.pools").warning("deliver_at_in_seconds", queue=arn, reason=pool_rules.SECONDS_WARNING)
 
 

@@ -1,5 +1,5 @@
-"""Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are those of `cqs.options.table`."""
+"""Checks, adds and removes a queue's tags, which are up to 50 names and values. Most mean nothing to the server. The
+`cqs:` tags of `cqs.options.table` configure the queue, unless the server runs with `--strict`."""
 
 from __future__ import annotations
 

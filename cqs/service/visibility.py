@@ -1,7 +1,8 @@
-"""ChangeMessageVisibility. An acknowledged change is durable, so that a consumer's heartbeat survives a crash.
+"""Implements ChangeMessageVisibility, which moves the end of a lease: the time for which a receive hides a message. An
+acknowledged change is durable, so that a consumer's heartbeat survives a crash.
 
 On a standard queue any receipt handle of the message changes its present lease, even an old one (as on SQS). On a FIFO
-queue only the current lease may.
+queue only the handle of the current lease may.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from cqs.service.engine import Engine
 
 _GONE = "Message does not exist or is not available for visibility timeout change"
 _LOOKUPS_MAX = 3
-"""For the present lease, which can be replaced between the lookup and the change."""
+"""How often the present lease is looked up, since it can be replaced between the lookup and the change."""
 
 
 class _Change(NamedTuple):
@@ -83,8 +84,9 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
 
 @contextmanager
 def reporting_changes(engine: Engine, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> Iterator[None]:
-    """Surrounds the storing of new ends (ms) of leases, and reports those that `changes` holds afterwards. If they
-    can't be stored, their messages may return at any time, and the listener is told that."""
+    """Reports changed leases to the event listener after the block has stored them. `changes` has each receipt with its
+    lease's new end in ms, and may be filled within the block. If they can't be stored, their messages may return at any
+    time, and the listener is told that."""
     now_ms = engine.clock.now_ms()
     try:
         yield

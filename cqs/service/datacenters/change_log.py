@@ -1,4 +1,6 @@
-"""Logs the changes of queues where several data centres share the store, for `cqs.service.datacenters.reconciliation`.
+"""Logs each change of a queue where several data centres share the store, so that
+`cqs.service.datacenters.reconciliation` can merge conflicting changes after a partition. An intent is the record of a
+change that is about to be written.
 
     log the intent ──► write the queue ──► share it with all data centres ──► log the outcome ──► remove the intent
 
@@ -30,7 +32,8 @@ async def write_logged(
     *,
     is_destructive: bool = False,
 ) -> bool:
-    """Runs `write`, which returns whether it has replaced `before` by `after`. Raises as that, and StoreUnavailable."""
+    """Runs `write`, and logs its intent and its outcome. `write` returns whether it has replaced `before` by `after`,
+    and so does this function. Raises what `write` raises, and StoreUnavailable."""
     store = engine.cluster.global_store
     if store is None:
         return await write()
@@ -62,8 +65,8 @@ async def write_logged(
 
 
 async def share(store: GlobalStore, queue: Queue) -> Queue | None:
-    """Returns the queue that has this one's name now, which the nodes of all data centres read within SYNC_MS. Raises
-    StoreUnavailable, OutcomeUnknown."""
+    """Tells the nodes of all data centres to read the queue again, which they do within SYNC_MS. Returns the queue that
+    has its name now, or None. Raises StoreUnavailable, OutcomeUnknown."""
     present = await store.find(queue.key)
     await store.announce(build_announcement(queue))
     return present

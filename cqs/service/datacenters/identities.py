@@ -1,4 +1,5 @@
-"""Notices the changes of users and keys that another data centre made at the same time as this one.
+"""Notices the changes of users and keys that another data centre made at the same time as this one. Nodes usually
+reload these when their version number rises, but both sides may reach the same number:
 
     dc1   version 7 ── revokes a key: 8 ──┐
     dc2   version 7 ── adds a user: 8 ────┴──► both changes, and still version 8

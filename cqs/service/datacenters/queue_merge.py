@@ -1,4 +1,5 @@
-"""Merges what data centres did to one queue name while they were parted. Pure.
+"""Merges the changes that data centres made to the queue of one name during a network partition. The functions are
+pure.
 
 The store keeps only the definition that was written last. A merge applies the changes of both sides to it again, in the
 order of their times, attribute by attribute, tag by tag and tenant by tenant.
@@ -26,13 +27,14 @@ _V = TypeVar("_V")
 
 
 def has_conflict(changes: Sequence[QueueChange]) -> bool:
-    """Returns whether a change that not all data centres had in time may have met one of another data centre."""
+    """Returns whether the changes may conflict: they come from several data centres, and at least one did not reach all
+    data centres in time."""
     return len({one.datacenter for one in changes}) > 1 and not all(one.is_shared for one in changes)
 
 
 def merge_definition(present: Queue, changes: Sequence[QueueChange]) -> Queue:
-    """Returns `present` with the settings, tags and tenants' limits of both sides. What follows from tags is not
-    updated."""
+    """Returns `present` with the settings, tags and tenants' limits of both sides. Fields that are derived from tags
+    are not updated."""
     settings, tags, tenants = asdict(present.settings), present.tags, _get_tenants(present)
     for before, after in _sort_edits(changes, present.uid):
         settings = _apply(settings, asdict(before.settings), asdict(after.settings))
@@ -43,8 +45,8 @@ def merge_definition(present: Queue, changes: Sequence[QueueChange]) -> Queue:
 
 
 def merge_storage(present: Queue, changes: Sequence[QueueChange]) -> Queue:
-    """Returns `present` with the last generation and all the shards of both sides. If the other side created a queue of
-    the same name, the longer retention holds."""
+    """Returns `present` with the highest generation (count of purges) and all the shards of both sides. If the other
+    side created a queue of the same name, the longer retention holds."""
     versions = list_versions(changes, present.uid)
     purged = max([present, *versions], key=lambda one: one.generation)
     layout, widest = present.layout, max([present, *versions], key=lambda one: one.shard_count)
@@ -59,6 +61,7 @@ def merge_storage(present: Queue, changes: Sequence[QueueChange]) -> Queue:
 
 
 def list_versions(changes: Sequence[QueueChange], uid: int) -> list[Queue]:
+    """Returns every definition of the queue with this uid that the changes mention."""
     return [queue for one in changes for queue in one.queues if queue.uid == uid]
 
 

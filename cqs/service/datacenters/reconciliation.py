@@ -1,4 +1,7 @@
-"""Reconciles queues when parted data centres meet again, so that no change of a queue loses a message.
+"""Reconciles queues after a network partition between data centres, so that no change of a queue loses a message.
+
+Messages are stored under their queue's generation, which counts its purges. If the two sides disagree on it, some
+messages are orphaned: they are stored where no receive looks.
 
     dc1                          dc2                        the leader, once both answer
     ───                          ───                        ────────────────────────────
@@ -9,8 +12,8 @@
                                                             waits until no node sends to generation 3
                                                             moves n, which is newer than the purge, to generation 4
 
-The same moves the messages of a queue whose name the other side created too. A queue that one side deleted is created
-again if the other has changed it since, or holds messages that were sent since.
+Messages are moved in the same way if both sides created a queue of the same name. A queue that one side deleted is
+created again if the other has changed it since, or holds messages that were sent since.
 
 Each step can be repeated. A name's changes stay in the log (`cqs.service.datacenters.change_log`) until nothing is left
 to do.
@@ -55,7 +58,7 @@ from cqs.util.tasks import report_failure
 PAUSE_S = 3.0
 NAMES_AT_ONCE = 4
 UNDER_WAY_MS = 20_000
-"""For so long an intent is left to its node."""
+"""How long a change that is logged without an outcome counts as still in progress, and is left alone."""
 _log = structlog.get_logger("cqs.reconciliation")
 
 

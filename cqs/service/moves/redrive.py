@@ -1,4 +1,7 @@
-"""Redrive: when a receive meets a message that was received too often, it moves to its queue's dead-letter queue.
+"""Moves a message to its dead-letter queue when a receive finds that it was received too often.
+
+The take, which is the cache operation that chooses and hides messages, reports such a message as dead. A lease keeps it
+hidden during the move.
 
     take reports it dead (in flight, 30 s) ──► store.move: there first, then gone here ──► cache: remove here, put there
 

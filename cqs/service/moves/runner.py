@@ -1,8 +1,10 @@
-"""Executes move tasks concurrently, one batch per step, until each has ended.
+"""Executes move tasks concurrently, one batch per step, until each has ended. A move task (StartMessageMoveTask) moves
+the messages of a dead-letter queue to other queues. Each step takes a batch as a receive does, so a lease hides the
+batch while it is moved.
 
 A task moves only as many messages as were ready when it began, so messages that fail again and come back do not go
 round in circles. Delayed and in-flight messages stay. A task resumed after a restart takes what is still there, so it
-moves nothing twice; one that was left by a node that died waits for what that one had taken.
+moves nothing twice. If the node that ran a task has died, the task waits for the messages which that node had taken.
 
     take (a lease) ──► new addresses and ids ──► move (`cqs.coherence.paths.transfer`) ──► progress
 
@@ -47,7 +49,7 @@ LEASE_MS = 60_000
 HELD_POLL_MS = 1_000
 """How often a runner looks again for messages that a mover that died has taken."""
 STEPS_A_SECOND = 4
-"""A rate is split into this many batches, so that it is even and a cancel takes effect soon."""
+"""The batches per second of a task with a rate limit, so that the rate is even and a cancel takes effect soon."""
 SAVE_EVERY = 1_000
 """Messages between two saves of the progress if the task has no rate."""
 GRACE_S = 2.0
@@ -95,8 +97,8 @@ async def _execute(engine: Engine, handle: str, running: set[str]) -> None:
 
 
 async def _begin(engine: Engine, handle: str) -> int:
-    """Cleans up after another node that may have executed the task until it died. Returns until when that one may still
-    hold messages that it has not moved (ms). Ending a task needs no cache."""
+    """Cleans up after another node that may have executed the task until it died. Returns until when that node may
+    still hold messages that it has not moved (ms). Ending a task needs no cache."""
     task = engine.moves.get(handle)
     if task is None or task.status is not MoveStatus.RUNNING:
         return 0
@@ -131,7 +133,7 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
 
 
 def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -> tuple[MoveStatus, str]:
-    """Returns rUNNING, or how and why the task ends instead of moving another batch."""
+    """Returns RUNNING, or how and why the task ends instead of moving another batch."""
     if task.status is MoveStatus.CANCELLING:
         return MoveStatus.CANCELLED, ""
     if source is None or (task.target_arn and engine.registry.of_arn(task.target_arn) is None):
@@ -228,7 +230,8 @@ def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received],
 async def _move_part(
     engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
 ) -> str:
-    """Moves these messages to their targets, and removes the moved ones from `pending`. Returns as `move_batch`."""
+    """Moves these messages to their targets, and removes the moved ones from `pending`. Returns why the task must fail,
+    or ""."""
     failure = ""
     batches: dict[int, tuple[Queue, list[Move]]] = {}
     for message in messages:

@@ -1,5 +1,6 @@
-"""The move tasks in memory: listing reads them, cancelling marks them, the runner executes them. The store keeps the
-same tasks across restarts. The table is updated first, so that whoever saves a task saves its newest state."""
+"""Keeps the move tasks in memory, where they are listed, cancelled and found by the runner that executes them. A move
+task moves the messages of a dead-letter queue, its source, to other queues. The store keeps the same tasks across
+restarts. The table is updated first, so that whoever saves a task saves its newest state."""
 
 from __future__ import annotations
 
@@ -41,7 +42,7 @@ class MoveTable:
         self._starting: dict[QueueName, None] = {}
         self._changed = asyncio.Event()
         self.is_loaded = False
-        """The store's tasks have been read."""
+        """Whether the store's tasks have been read."""
 
     def get(self, handle: str) -> MoveTask | None:
         return self._tasks.get(handle)

@@ -1,4 +1,5 @@
-"""Message move tasks: move the messages of a dead-letter queue back or elsewhere, in the background.
+"""Starts, lists and cancels move tasks. A move task moves the messages of a dead-letter queue, its source, back to
+their queues or to another queue, in the background.
 
               start                     nothing ready, or as many moved as were there
                 └──► RUNNING ─────────────────────────────────────────────► COMPLETED
@@ -56,10 +57,11 @@ from cqs.store.coordination import Announcement
 from cqs.store.interface import MoveStatus, MoveTask
 
 STARTED, CANCELLED = "move task", "move task cancelled"
+"""The kinds of announcement by which a node tells the others that it has started or cancelled a task."""
 
 
 START_MS = 10_000
-"""Far longer than starting a task takes."""
+"""How long the lock for starting a task lasts, which is far longer than a start takes."""
 _UUID_VERSION = 4
 
 

@@ -1,4 +1,8 @@
-"""CancelMessages: deletes a pool's messages that nobody is working on."""
+"""Implements CancelMessages, which deletes a pool's messages unless a worker has them in flight.
+
+The caller names a message by its address (its id in the store), by its zone (message group) and deduplication key, or
+by its job id.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +57,7 @@ _BY_OUTCOME = {
 
 async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequence[Cancellation | SqsError]:
     """Deletes the wanted messages durably unless they are in flight, and returns the outcome for each. If only some
-    shards fail, their entries do. Raises UnsupportedOperation, and as `Pools.cancel`."""
+    shards fail, only their entries are errors. Raises UnsupportedOperation, and as `Pools.cancel`."""
     require_pool(queue)
     indexed = [(ids.parse(one.text.lower()) or 0) if isinstance(one, JobId) else one for one in wanted]
     results = list(await _cancel_indexed(engine, queue, indexed))

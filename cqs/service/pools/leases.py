@@ -1,7 +1,9 @@
-"""ChangeLeases: what a pool's worker does with its messages. Unlike SQS's actions, each change is fenced: it is refused
-once the message has been received again. A lease that has run out still counts while nobody else has one.
+"""Implements ChangeLeases, by which a pool's worker extends, completes, requeues or dead-letters its messages.
 
-A lease is first made to last (`cqs.service.delete` shows why), and then ended.
+A lease is one receive's hold on a message. Unlike SQS's actions, each change is fenced: it is refused once the message
+has been received again. A lease that has run out still counts while nobody else has one.
+
+A lease is extended before it is ended, so that no other worker gets the message while the store is written.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ class Result(Enum):
 
     DONE = "done"
     DROPPED = "dropped"
-    """Deleted, since the pool has no redrive policy."""
+    """The message was deleted instead of dead-lettered, since the pool has no redrive policy."""
     LOST = "lost"
     """The lease is somebody else's, or the message is gone."""
 
@@ -66,8 +68,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
 
 async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
     """Applies a worker's changes of leases durably, and returns the result of each. Completing a message that is gone
-    succeeds. A failed call may be partly done, and can be repeated; if only some shards fail, their changes do. Raises
-    UnsupportedOperation, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    succeeds. A failed call may be partly done, and can be repeated; if only some shards fail, only their changes fail.
+    Raises UnsupportedOperation, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     require_pool(queue)
     if queue.layout is None:
         return await _change(engine, queue, changes)

@@ -1,5 +1,8 @@
-"""The tags that make a queue a pool, and the attributes that mean something in one. Checks raise InvalidParameterValue,
-which says what is allowed."""
+"""Parses and checks the tags that make a queue a pool, and the message attributes that a pool reads: the priority, the
+time of delivery, the deadline for the send, and the key by which duplicates are dropped.
+
+A pool is a standard queue whose tenants take turns. Checks raise InvalidParameterValue, which says what is allowed.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
 KEY_UNTIL, SEND_BEFORE = "cqs.key-until", "cqs.send-before"
 _TIME_MAX, _TIME_RULE = 1 << 48, "Must be a Number: a Unix time in whole milliseconds."
 TIMES_IN_SECONDS = range(10**9, 10**10)
-"""As seconds, these are the years 2001 to 2286."""
+"""The values of DELIVER_AT that were probably meant as seconds. As seconds, these are the years 2001 to 2286."""
 SECONDS_WARNING = f"{DELIVER_AT} seems to be in seconds, but counts milliseconds, so it delays nothing"
 RETENTION_MARGIN_MS = 3_600_000
 """The least time that a message with DELIVER_AT has left to be processed."""
@@ -69,8 +72,8 @@ def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: in
 
 
 def read_sequence(attributes: Sequence[Attribute]) -> int:
-    """Packs a message's priority and key into its `sequence` in a pool. Never raises: one that comes from another queue
-    was not checked, and what is invalid in it means nothing."""
+    """Packs a message's priority and key into its `sequence` in a pool. Never raises: a message from another queue was
+    not checked, so an invalid attribute counts as absent."""
     priority, key = PRIORITY_DEFAULT, None
     with suppress(InvalidParameterValue):
         priority = _read_priority(attributes)
@@ -89,7 +92,8 @@ def read_key(attributes: Sequence[Attribute]) -> str | None:
 
 
 def follows_received(attributes: Sequence[Attribute]) -> bool:
-    """Returns whether the message takes its key from one that has been received, instead of being its duplicate."""
+    """Returns whether the message has `cqs.key-until=received`. It is then no duplicate of an earlier message with its
+    key that has been received, and takes the key over."""
     return any(one.name == KEY_UNTIL and one.value == b"received" for one in attributes)
 
 

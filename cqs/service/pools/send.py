@@ -1,4 +1,5 @@
-"""Stores messages in a pool, by their priority and key."""
+"""Stores messages in a pool, and leaves out duplicates. A message is a duplicate if its key, the attribute `cqs.key`,
+belongs to another message of the same group in the pool."""
 
 from __future__ import annotations
 
@@ -18,11 +19,12 @@ from cqs.service.pools import rules as pool_rules
 async def append(
     engine: Engine, queue: Queue, messages: Sequence[Message], *, is_import: bool = False
 ) -> list[Message | ServiceUnavailable]:
-    """Stores messages in a pool, except those whose key is taken. Returns for each message the stored one, which is
-    another if that has its key, or the error that tells its sender to try again. Raises as `WritePath.append`, and
+    """Stores messages in a pool, except those whose key is taken. For each message it returns the message itself, the
+    earlier message that has its key, or an error that tells its sender to try again. Raises as `WritePath.append`, and
     ServiceUnavailable for a key without a ready cache.
 
-    Imported messages have been accepted before, and may share a key: only an equal message stands for one of them."""
+    Imported messages have been accepted before, and may share a key. So an imported message is a duplicate only if its
+    body and attributes are equal too."""
     messages = [
         replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
     ]
@@ -43,7 +45,8 @@ async def append(
 
 
 async def append_copy(engine: Engine, queue: Queue, message: Message, replaced: int) -> None:
-    """Stores a resent message, even if its key is taken. See `Pools.append_copy`."""
+    """Stores a resent message, even if its key is taken. The copy gets the key if that is free, or belongs to the
+    message with the address `replaced`, which is 0 for none."""
     keyed = replace(message, sequence=pool_rules.read_sequence(message.attributes))
     await engine.coherence.pools.append_copy(queue, keyed, replaced)
 

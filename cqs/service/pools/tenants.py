@@ -1,4 +1,8 @@
-"""SetTenant: a tenant's own limits. They are part of the pool's definition, and so durable and known to all nodes."""
+"""Implements SetTenant, which sets the weight, concurrency, rate or pause of one tenant of a pool.
+
+A tenant is a message group id up to the first `/`. Its limits are part of the pool's definition, and so are durable and
+known to all nodes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Keeps `Queue.pool` in step with the queue's tags, and the cache with it."""
+"""Derives a queue's pool settings (`Queue.pool`) from its tags, and passes changed settings on to the cache. A pool is
+a standard queue whose tenants take turns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Lists and purges a pool's tenants and zones, at a cost that does not depend on the rest of the pool.
+"""Lists and purges a pool's tenants and zones, at a cost that does not depend on the rest of the pool. A zone is a
+message group, and its tenant is the part of its name before the first `/`.
 
 Functions raise UnsupportedOperation if the queue is no pool, InvalidParameterValue, ServiceUnavailable while the cache
 is not ready, CacheUnavailable and StoreUnavailable. A pool that does not fit into the cache is peeked at and purged by
@@ -45,7 +46,7 @@ def select_shards(queue: Queue, selection: Selection) -> list[Queue]:
 
 
 async def _open(engine: Engine, queue: Queue, selection: Selection, *, is_acting: bool = False) -> None:
-    """Waits for the shard that `queue` stands for."""
+    """Checks the selection, and waits until the cache has loaded the shard `queue`."""
     _check_selection(queue, selection)
     await engine.coherence.pools.wait_until_ready(queue, is_acting=is_acting)
 
@@ -72,7 +73,7 @@ async def list_tenants(
     engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int, *, is_counted: bool = True
 ) -> tuple[list[Backlog], bool]:
     """Returns the tenants that have messages or limits of their own, by name from above `after`; and whether there are
-    more. Unless `is_counted`, only the latter are listed, which needs no cache."""
+    more. Unless `is_counted`, only the tenants with limits are listed, which needs no cache."""
     _check_selection(queue, selection := Selection(prefix=prefix))
     held = await _list_backlogs(engine, queue, selection, after, limit + 1, is_zone=False) if is_counted else []
     if "/" in prefix:
@@ -95,8 +96,8 @@ async def read_page(
     engine: Engine, queue: Queue, selection: Selection, state: State, after: int | None, limit: int
 ) -> Page:
     """Returns the selected messages in that state on the shard that `queue` stands for, zone by zone. A cursor is a
-    position of the cache, behind a leading 1. A listing that begins in the store goes on there, by address, and
-    includes the other zones."""
+    position in the cache's index, prefixed with the byte 1 and read as a number. A listing that begins in the store
+    goes on there, by address, and includes the other zones."""
     _check_selection(queue, selection)
     if await engine.coherence.pools.is_partial(queue) if after is None else after < ids.END:
         return await shard_pages.read_stored(engine, queue, state, after, shard_pages.STORED_MAX)

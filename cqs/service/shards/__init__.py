@@ -1,1 +1,1 @@
-"""The rules of sharded queues: their tags, how shards are added and retired, and what is shown of them."""
+"""Adds, retires and describes shards. A shard is a part of a queue that can have its own Redis server."""

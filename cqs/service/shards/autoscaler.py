@@ -1,4 +1,7 @@
-"""Runs the policy of `cqs.sharding.policy` on the load of all nodes. Each worker process is a node.
+"""Adapts the number of each queue's shards to its load.
+
+Every node, and so each worker process, measures its load. The leader adds these up, and lets `cqs.sharding.policy`
+decide on a new layout, which says which of the queue's shards take sends and which are read.
 
     every node    meter ── each period ──► its heartbeat
     the leader    heartbeats ──► one sample for each queue ──► decide ──► one conditional write of the layout
@@ -29,7 +32,8 @@ from cqs.sharding.routing import is_routed_by_group
 from cqs.util.tasks import report_failure
 
 PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
-"""A period is a twelfth of the time before a scale-out, within these; no report travels faster than a heartbeat."""
+"""The bounds of the period of measurement, which is a twelfth of the time before a scale-out. No report travels faster
+than a heartbeat."""
 _log = structlog.get_logger("cqs.shards")
 
 
@@ -43,7 +47,7 @@ async def run(engine: Engine) -> None:
 
 
 def report_load(engine: Engine) -> None:
-    """Ends this node's period; the others learn of it at the next heartbeat."""
+    """Ends this node's period of measurement. The other nodes learn its load at the next heartbeat."""
     for queue in engine.registry.list_with_layout():
         engine.meter.count_listeners(queue, engine.waiters.count(queue.uid))
     engine.cluster.membership.report_load(engine.meter.end_period())
@@ -55,7 +59,7 @@ class Autoscaler:
 
     engine: Engine
     _histories: dict[tuple[int, int], deque[Sample]] = field(default_factory=dict)
-    """By the queue's uid and its layout's `changed_ms`."""
+    """The recent samples of each queue, by its uid and its layout's `changed_ms`."""
 
     async def step(self) -> None:
         """On the leader, takes a sample of each queue and at most one step for it. Never raises."""

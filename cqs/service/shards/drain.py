@@ -1,11 +1,15 @@
-"""Retires the shards that take no sends once they are empty, and has one read again if a message turns up in it.
+"""Retires the shards that a queue no longer needs.
+
+A queue's layout gives each of its shards a state. A draining shard takes no sends, but is still read. Once it is empty
+it is retired, and receives skip it. If a message turns up in a retired shard, the shard drains again.
 
     writable ── scale in ──► draining ── GRACE_MS later, empty in cache and store ──► retired
                                 ▲                                                        │
                                 └───────────────── the cache has a message ◄─────────────┘
 
 No live node sends to a shard GRACE_MS after the layout changed. A send that was stalled for longer, or one that another
-data centre replicates late, is not lost: its put, a fill or the sweep brings it into the cache, as on any other shard.
+data centre replicates late, is not lost: the send itself, a reload of the cache or the background scan of the store
+brings its message into the cache, as on any other shard.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Keeps `Queue.layout` in step with the queue's tags, and prepares the shards that a new layout adds.
+"""Keeps `Queue.layout` in step with the queue's tags, and prepares the shards that a new layout adds. A layout says
+which of a queue's shards take sends and which are read. To fill a shard is to load it into the cache.
 
     scale out   fill the new shards ──► save the layout ══► other nodes send to them, and read them, a heartbeat later
     scale in    save the layout ══► the last shards drain (`cqs.service.shards.drain`)

@@ -1,4 +1,6 @@
-"""Pages of messages, over all readable shards of a queue. Functions raise CacheUnavailable, StoreUnavailable.
+"""Lists a queue's messages page by page across its shards, without receiving them. An address is a message's
+time-ordered id, and a layout is the list of a sharded queue's shards. Functions raise CacheUnavailable,
+StoreUnavailable.
 
 peek     merges the shards by address, so its cursor is an address whatever the layout is or becomes
 browse   goes from shard to shard; with a layout, its cursor is the shard's own cursor, then the shard's number
@@ -21,7 +23,8 @@ from cqs.sharding.shard import shard_of
 STORED_MAX = 10_000
 """How many messages of the store one page looks at."""
 WALKED_MAX = 5_000
-"""The cache walks a whole shard for each page by address. With more ready messages, the store is quicker."""
+"""The most ready messages of a shard that a peek reads from the cache. The cache walks a whole shard for each page by
+address. With more ready messages, the store is quicker."""
 
 
 class Listing(NamedTuple):
@@ -37,7 +40,8 @@ class Listing(NamedTuple):
 
 
 async def peek(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
-    """Returns a page as `QueueCache.peek` does, merged by address from all readable shards."""
+    """Returns up to `limit` messages in this state with addresses above `after`, merged by address from all readable
+    shards."""
     first, *others = queue.list_readable()
     listing = Listing.of_shard(first, await _peek_shard(engine, first, state, after, limit))
     for shard in others:
@@ -58,7 +62,8 @@ def _merge(one: Listing, other: Listing, limit: int) -> Listing:
 
 
 async def browse(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
-    """Returns a page as `QueueCache.browse` does, going from one shard to the next."""
+    """Returns up to `limit` messages in this state, shard by shard and roughly in delivery order. `after` must come
+    from an earlier page. A message that moves to the front meanwhile may be seen twice."""
     if queue.layout is None:
         return Listing.of_shard(queue, await _browse_shard(engine, queue, state, after, limit))
     within, start = divmod(after or 0, SHARDS_MAX)
@@ -104,8 +109,8 @@ async def _look_if_whole(engine: Engine, shard: Queue) -> ShardSummary | None:
 
 
 async def read_stored(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
-    """Reads a page from the store, as `QueueCache.peek` does from the cache. Where the cache has a message, it knows
-    its state better."""
+    """Reads from the store up to `limit` messages in this state with addresses above `after`. If the cache has a
+    message too, the cache's state of it counts."""
     found: list[Entry] = []
     scanned, oldest_ms = 0, engine.clock.now_ms() - shard.settings.retention_ms
     async for page in engine.coherence.entries.scan(shard, 0 if after is None else after + 1):

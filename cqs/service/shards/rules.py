@@ -1,4 +1,5 @@
-"""The tags of shards and their limits, and which queues may have them. Violations raise InvalidParameterValue."""
+"""Parses and checks the tags that set a queue's number of shards and the autoscaler's limits, and decides which queues
+may be sharded. Violations raise InvalidParameterValue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""What any node knows about a queue's shards: their load from the heartbeats, their backlog from the cache."""
+"""Reports the state, load and backlog of a queue's shards. The load comes from the nodes' heartbeats, and the backlog
+from the cache.
+
+A layout says which shards take sends and which are read; a queue that was never sharded has none. A producer is one
+sending client.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ from cqs.sharding.shard import shard_of
 from cqs.sharding.sla import Sla
 
 REMOTE_WAIT_S = 1.0
-"""For the heartbeats of other data centres: a slow store must not block a page or a scrape."""
+"""How long to wait for the heartbeats of other data centres. A slow store must not block a page or a scrape."""
 
 
 class Reports(NamedTuple):
@@ -32,12 +37,13 @@ class Reports(NamedTuple):
     is_complete: bool
 
     def sample(self, queue: Queue, at_ms: int = 0) -> Sample:
+        """Adds up the queue's load over all nodes."""
         loads = [report.loads[queue.uid][1] for report in self.found if queue.uid in report.loads]
         is_cut = any(report.is_cut and queue.uid not in report.loads for report in self.found)
         return Sample(at_ms, add_loads(loads), self.is_complete and not is_cut)
 
     def is_outdated(self, queue: Queue) -> bool:
-        """Returns whether some of its load was counted under another layout."""
+        """Returns whether some of the queue's load was counted under another layout."""
         changed_ms = queue.layout.changed_ms if queue.layout else 0
         return any(report.loads[queue.uid][0] != changed_ms for report in self.found if queue.uid in report.loads)
 
@@ -59,7 +65,8 @@ class ProducerStatus(NamedTuple):
 
     name: str
     shard: int | None
-    """SPREAD, or None where the messages' groups choose the shard."""
+    """The number of its shard. It is SPREAD if it sends to all shards, and None if the messages' groups choose the
+    shard."""
     traffic: Traffic
 
 

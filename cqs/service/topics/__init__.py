@@ -1,1 +1,1 @@
-"""The rules of SNS, for topics whose subscribers are queues of this server."""
+"""Implements the rules of SNS: topics, their subscriptions, and publishing."""

@@ -1,4 +1,4 @@
-"""The forms in which a published message reaches subscribers: raw, or in SNS's JSON envelope.
+"""Builds the two forms in which a published message reaches subscribers: raw, or in SNS's JSON envelope.
 
 Both are encoded and hashed once. Envelopes differ only in their last member, the subscription's UnsubscribeURL.
 """
@@ -31,7 +31,7 @@ class Envelope:
     published_ms: int = 0
     base_url: str = ""
     signature: Mapping[str, str] = field(default_factory=dict)
-    """The members that a standard topic adds; set them before `build_input`."""
+    """The JSON members that hold the signature, which only a standard topic adds. Set them before `build_input`."""
 
     def choose_version(self, subscription: Subscription) -> Envelope:
         """Returns the envelope that has the publisher's text for the subscription's protocol."""

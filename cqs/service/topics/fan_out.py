@@ -1,4 +1,5 @@
-"""Sends published messages to the queues of their matching subscriptions.
+"""Sends published messages to the queues of their matching subscriptions. What one subscription gets of a message is
+called a copy. A copy that no queue accepts is kept in an internal queue, from which it can be sent again.
 
     queue takes it ──────────────────────────────────────────────► delivered
     queue is gone, or refuses ──► dead-letter queue takes it ────► dead-lettered
@@ -10,7 +11,7 @@ These are ordinary sends, so a queue may be of any kind. They start together in 
 they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
 
 The copies that plain standard queues accept go to `joint_send` where it is available. All others are sent one queue at
-a time, and only that way deals with refusals.
+a time, and only that path deals with refusals.
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ from cqs.topic import Copy, CopyOutcome, Subscription, Topic
 ATTEMPTS_MAX = 10
 """How often a refused message is sent again because its queue has changed meanwhile."""
 PORTION_BYTES_MAX, SMALL_BYTES_MAX = 2 << 20, 64 << 10
+"""The most bytes of copies that are sent together, and the size above which such a portion counts as large."""
 _Part = tuple[Subscription, list[Envelope]]
 _Joint = tuple[Subscription, joint_send.Part]
 _name_of_endpoint = lru_cache(maxsize=10_000)(name_of_arn)
@@ -58,7 +60,8 @@ class FanOut:
     mode: Mode
     producer: str
     _raw_inputs: dict[tuple[object, ...], list[MessageInput]] = field(default_factory=dict, init=False)
-    """Raw copies are all alike, so they are built and checked once for all queues with the same settings."""
+    """The checked raw copies. They are all alike, so they are built and checked once for all queues with the same
+    settings."""
 
     async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
         """Sends each message to its matching subscriptions, and returns its copies. Raises ServiceUnavailable,

@@ -1,4 +1,5 @@
-"""Stores the copies of the publishes of one iteration of the event loop together, each queue's as one batch.
+"""Stores concurrent publishes in one commit. It collects their copies, one for each subscribed queue, during one
+iteration of the event loop, and makes a batch for each queue.
 
     publish 1: A B C ─┐                  A: 1 2 ─┐
                       ├─► by queue ─►    B: 1    ├─► one commit
@@ -29,7 +30,8 @@ def is_available(engine: Engine) -> bool:
 
 async def send_jointly(engine: Engine, parts: Sequence[Part], sender_id: str, size: int) -> list[list[str]]:
     """Stores the copies of one publish together with those of concurrent ones. Returns the ids of each part's messages,
-    which have about `size` bytes in all. Requires and raises what `send.send_all` does."""
+    which have about `size` bytes in all. The messages must be checked, and their queues must pass `send.is_joinable`.
+    Raises StoreUnavailable, OutcomeUnknown."""
     ids, place = await engine.coalescer.call(("publish", sender_id), [parts], partial(_store, engine, sender_id), size)
     return ids[place]
 

@@ -1,11 +1,13 @@
-"""Keeps the copies that neither a subscriber nor its dead-letter queue took.
+"""Keeps the copies of published messages that neither a subscriber nor its dead-letter queue accepted, so that they can
+be inspected and sent again.
 
 They are messages of an ordinary standard queue, one for each subscription, created at its first refusal. So retention,
 fill, journal and metrics need nothing new, and a node of an older version tends the queue like any other. Its account,
-KEPT_ACCOUNT, is no account id: no caller has it, and no queue URL names it. A copy's reason is an attribute.
+KEPT_ACCOUNT, is no account id: no caller has it, and no queue URL names it. An attribute of each copy says why it was
+refused.
 
-No queue knows its bytes, so the limit is a count that falls with the size of the copy that asks for room. The n-th copy
-has at most BYTES_MAX / n, which adds up to about six times BYTES_MAX if the copies get ever smaller.
+A queue does not track its total size. So the limit is on the number of copies, and is lower for a larger new copy. The
+n-th copy has at most BYTES_MAX / n, which adds up to about six times BYTES_MAX if the copies get ever smaller.
 """
 
 from __future__ import annotations
@@ -32,10 +34,11 @@ DAY_MS = 86_400_000
 RETENTION_MS = 14 * DAY_MS
 COUNT_MAX, BYTES_MAX, COPY_BYTES_MAX = 10_000, 128 << 20, 2 << 20
 RECOUNT_S = 5
-"""For so long a node adds its own copies to the last count, and does not know those of other nodes."""
+"""How long a count of copies is reused. Meanwhile a node adds its own copies to it, but not those of other nodes."""
 LOG_S, CLEAN_UP_S = 60, 600
 REASON, REASON_MAX = "AWS.cqs.reason", 500
-"""No publisher may use a name with this prefix."""
+"""The name of the attribute that says why a copy was refused, and its longest value. No publisher may use a name with
+this prefix."""
 _log = structlog.get_logger("cqs.topics")
 
 
@@ -88,8 +91,8 @@ async def keep(
 
 
 async def estimate(engine: Engine, queue: Queue) -> KeptCount:
-    """Estimates how many copies a subscription's queue has. Without a cache the last count goes on. Raises
-    StoreUnavailable."""
+    """Estimates how many copies a subscription's queue has. While the cache is unavailable, the last count stays in
+    use. Raises StoreUnavailable."""
     async with engine.topics.locks[queue.key]:
         held = engine.topics.kept_counts.setdefault(queue.storage_id, KeptCount())
         if engine.clock.monotonic_s() - held.counted_s >= RECOUNT_S:

@@ -1,5 +1,5 @@
-"""A topic's policy: the default one, and AddPermission and RemovePermission, which edit its statements. Whether it
-allows a call is not decided here."""
+"""Provides a topic's default policy, and implements AddPermission and RemovePermission, which edit a policy's
+statements. Whether a policy allows a call is not decided here."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _IN_DEFAULT_POLICY = (
     *("GetTopicAttributes", "SetTopicAttributes", "AddPermission", "RemovePermission", "DeleteTopic", "Subscribe"),
     *("ListSubscriptionsByTopic", "Publish"),
 )
-"""The text of SNS's document, in its order."""
+"""The actions that SNS's default policy names, in its order."""
 
 
 def read_policy(topic: Topic) -> str:

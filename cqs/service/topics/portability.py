@@ -1,7 +1,8 @@
-"""Finds input that would work here but that SNS refuses, by its developer guide and by the errors that it answers.
+"""Refuses input that would work here but not on Amazon SNS, so that a program tested here also runs there. The rules
+come from SNS's developer guide and from its errors.
 
-Releases accepted such input, so unlike `rules`, these checks apply only to what an API call newly brings. What is
-stored, declared in a file or being imported passes. The checks raise InvalidParameter.
+Earlier releases accepted such input, so unlike `rules`, these checks apply only to what an API call newly brings. What
+is stored, declared in a file or being imported passes. The checks raise InvalidParameter.
 """
 
 from __future__ import annotations
@@ -22,9 +23,10 @@ _OTHER_ACTIONS = (
     *("ListTagsForResource", "TagResource", "UntagResource"),
 )
 _ACTIONS = {"*", *(f"sns:{name}".lower() for name in (*TOPIC_GRANTS, *_OTHER_ACTIONS))}
-"""A topic's policy may name these. They include those that SNS neither documents nor is known to refuse."""
+"""The actions that a topic's policy may name. They include those that SNS neither documents nor is known to refuse."""
 _BAD_IN_TAG = re.compile(r"[^\w\s.:/=+@\x80-\U0010ffff-]")
-"""Matches only ASCII: which other characters SNS refuses is not known."""
+"""Matches a character that SNS refuses in a tag. It matches only ASCII, since which other characters SNS refuses is not
+known."""
 
 
 class _Fault(NamedTuple):

@@ -1,4 +1,5 @@
-"""Why a subscription gets no copies now, for the console, the commands and the doctor. Pure."""
+"""Explains why a subscription gets no copies of published messages now, for the console, the commands and `cqs doctor`.
+It does no I/O."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Publish: acknowledged when every matching queue, and the backlog of every matching webhook, has the message durably.
+"""Implements Publish. The fan-out sends a copy of the message to every matching queue, and to the internal queue of
+every matching webhook. A publish is acknowledged when all copies are durable.
 
-A FIFO topic claims the deduplication id as a FIFO queue does, but confirms it only after the fan-out. So a repeat of a
-publish that broke off is no duplicate, and FIFO queues that have the message already ignore it:
+A FIFO topic first claims (reserves) the deduplication id in the store, but confirms the claim only after the fan-out.
+So a repeat of a publish that broke off is no duplicate, and FIFO queues that have the message already ignore it:
 
     first attempt                     its repeat                        if the id counted from the claim
     ─────────────                     ──────────                        ────────────────────────────────

@@ -1,10 +1,12 @@
-"""Shows a subscription's kept copies, and sends them, or its dead letters, to its queue or webhook again.
+"""Shows the messages that a subscription failed to deliver, and sends them to its queue or webhook again. They are
+either in its dead-letter queue, or they are kept copies, which wait in an internal queue because no dead-letter queue
+accepted them.
 
     peek a page ──► send, by the queue's rules and policy ──► delete what it took
 
-A move would skip those rules. A crash between send and delete leaves both messages, never none; a FIFO queue ignores
-the repeat, since the deduplication id is the id of the waiting copy. The publisher's would not do: it may have been
-used for several messages since.
+They are sent rather than moved, since a move would skip the queue's rules. A crash between send and delete leaves both
+messages, never none; a FIFO queue ignores the repeat, since the deduplication id is the id of the waiting copy. The
+publisher's deduplication id would not do: it may have been used for several messages since.
 
 Kept copies outlast their subscription, and are reached by subscribing the queue again. Sending dead letters also needs
 ResendMessage and DeleteMessage on their queue.
@@ -222,8 +224,8 @@ def is_copy(held: Message) -> bool:
 
 
 def to_kept(exported: MessageInput) -> MessageInput:
-    """Returns an exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send, but
-    not what goes into a webhook's headers. Raises InvalidParameterValue, InvalidMessageContents."""
+    """Returns an exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send. The
+    values that go into a webhook's headers are checked. Raises InvalidParameterValue, InvalidMessageContents."""
     message_rules.check(MessageInput("any", trace_header=exported.trace_header, group=exported.group), Settings())
     own = {one.name: one for one in exported.attributes if one.name in (backlog.HEADING, kept.REASON)}
     heading = own.get(backlog.HEADING)

@@ -1,4 +1,4 @@
-"""The topics that this node has used, in memory, each with its compiled filters.
+"""Caches the topics that this node has used, each with its compiled filters.
 
 A node with peers reads a topic's version from the store at every use. That is one small read beside the writes of a
 publish, and in return a change counts on all nodes once it is stored, with no announcement that could be late:
@@ -33,6 +33,7 @@ from cqs.util.locks import KeyedLocks
 CACHED_MAX = 10_000
 ATTEMPTS_MAX = 20
 THREAD_BYTES_MIN = 8_192
+"""The size of messages from which filters are matched in a thread."""
 LARGE_PORTIONS_MAX = 16
 
 
@@ -66,7 +67,8 @@ class CompiledTopic:
 
     @cached_property
     def _indexes(self) -> tuple[list[int], PatternIndex, PatternIndex]:
-        """By position: the subscriptions without a filter, with one on attributes, with one on the body."""
+        """Groups the subscriptions' positions into three: without a filter, with a filter on attributes, and with a
+        filter on the body."""
         unfiltered, on_attributes, on_body = [], {}, {}
         for number, one in enumerate(self.topic.subscriptions):
             if one.is_pending:
@@ -101,13 +103,15 @@ class TopicRegistry:
         self._is_standalone = is_standalone
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
         self.locks = KeyedLocks()
-        """By name, while a topic is read or changed; by uid and group, while a FIFO topic's group is published to."""
+        """The locks of work on topics. A topic's name is locked while it is read or changed, and a FIFO topic's uid and
+        group while that group is published to."""
         self.large_portions = asyncio.Semaphore(LARGE_PORTIONS_MAX)
-        """Shared by all publishes; see `fan_out`."""
+        """Limits how many large batches of copies all publishes together send at once, which bounds their memory."""
         self.kept_counts: LRUCache[int, KeptCount] = LRUCache(CACHED_MAX)
-        """By the storage id of their queue; see `kept`."""
+        """The number of undeliverable copies that are kept for each subscription, by the storage id of the queue that
+        holds them."""
         self.has_new_webhook = asyncio.Event()
-        """Set when this node has created the queue of one."""
+        """Signals that this node has created a webhook's queue, so that its sender starts at once."""
 
     async def find(self, key: TopicName) -> CompiledTopic | None:
         """Returns the topic with every change that was acknowledged before this call."""

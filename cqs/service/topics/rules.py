@@ -19,7 +19,7 @@ from cqs.service.webhooks import policy as delivery_policy
 from cqs.topic import Subscription, Topic, TopicName
 
 TEXT_MAX = 2_048
-"""Characters of an attribute that is kept and has no effect."""
+"""The most characters of an attribute that is stored but has no effect."""
 FIFO_RULE = "FifoTopic can only be set when a topic is created"
 _Check = Callable[[str, str], str]
 """Takes an attribute's name and value. Returns the value to keep, "" for none; raises ValueError with the reason,
@@ -102,8 +102,9 @@ def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
 
 
 def change_subscription(topic: Topic, subscription: Subscription, changes: Mapping[str, str]) -> Subscription:
-    """Returns the subscription with these attributes. An empty value removes any but RawMessageDelivery, as `{}` does a
-    filter. A filter's scope is removed with it, but may be set before it: Terraform relies on both."""
+    """Returns the subscription with these attributes. An empty value removes any attribute but RawMessageDelivery, and
+    `{}` also removes a filter. A filter's scope is removed with it, but may be set before it: Terraform relies on
+    both."""
     if changes.get("FilterPolicy") == "":
         changes = {"FilterPolicyScope": "", **changes}
     changed = replace(subscription, attributes=_merge(subscription.attributes, changes, _SUBSCRIPTION))

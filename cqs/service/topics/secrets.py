@@ -1,4 +1,5 @@
-"""Seals the secrets of topics that were stored in the clear, and finds those that the master key does not decrypt."""
+"""Seals (encrypts) the webhook passwords and signing keys that are stored in plain text, and finds the passwords that
+the master key does not decrypt."""
 
 from __future__ import annotations
 
@@ -14,9 +15,10 @@ from cqs.service.webhooks import passwords
 from cqs.topic import Subscription, Topic
 
 SOON_S, LATER_S = 15, 600
+"""The pause between two checks while work is left, and the pause once none is."""
 GRACE_S = 600
-"""The first sealing locks out an older server, which may only be restarting. So it waits until none was seen for this
-long."""
+"""How long no server of an older version must have been seen before the first secret is sealed. That locks such a
+server out, and it may only be restarting."""
 _log = structlog.get_logger("cqs.topics")
 
 

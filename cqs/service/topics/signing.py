@@ -1,8 +1,8 @@
-"""The RSA key that signs notifications, and its self-signed certificate.
+"""Signs SNS notifications with an RSA key, and provides the key's self-signed certificate.
 
-It is created at its first use and kept in the store, so any node serves the certificate for any message, however old.
-The store has the private key, sealed if it can be, and then its certificate. A node that can't decrypt it appends
-another such entry, so that publishing goes on and earlier signatures can still be checked.
+The key is created at its first use and kept in the store, so any node serves the certificate for any message, however
+old. The store has the private key, sealed (encrypted) if possible, and then its certificate. A node that can't decrypt
+it appends another such entry, so that publishing goes on and earlier signatures can still be checked.
 
 With `signing_cert_base_url` the server stands in for SNS's host, for validators that accept no other. These also demand
 SNS's path, and the name that its certificate has in their region. So that path serves a second certificate of the key.
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, RSAPublicKey
 
 PATH = "/_aws/sns"
-"""Below it the server has the certificate."""
+"""The URL path below which the server offers the certificate."""
 FILE_NAME = "SimpleNotificationService-{}.pem"
 _COMMON_NAME = "sns.amazonaws.com"
 KEY_BITS = 2_048
@@ -64,8 +64,8 @@ class SigningKey:
         self._stand_ins: dict[tuple[str, str], str] = {}
 
     def certify_as(self, base_url: str, other: str = "") -> str:
-        """Returns a certificate with the names that SNS's may have at this URL. It is the same on every node. `other`:
-        the certificate of another key, which is then the one certified."""
+        """Returns a certificate with the names that SNS's may have at this URL. It is the same on every node. If
+        `other` is the certificate of another key, that key is certified instead."""
         from cryptography import x509
         from cryptography.hazmat.primitives.asymmetric import rsa
 
@@ -97,7 +97,7 @@ class SigningKeys:
         self._lock = asyncio.Lock()
         self.may_seal_first = True
         """Whether the key may be the store's first sealed secret, which locks out older servers. Any publish can create
-        the key, so `SecretsCheck` says no while one of them may only be restarting."""
+        the key, so `SecretsCheck` clears this while an older server may only be restarting."""
 
     async def find(self) -> SigningKey | None:
         """Returns the signing key, or None if no node has needed it yet, or it can't be decrypted."""

@@ -1,5 +1,5 @@
-"""Subscribes queues, webhooks and e-mail addresses to topics. Functions raise as those of `cqs.service.topics.topics`.
-Whether the caller may name a queue is decided before (`cqs.auth.topics`)."""
+"""Subscribes queues, webhooks and e-mail addresses to topics. Functions raise InvalidParameter, NotFound,
+StoreUnavailable and OutcomeUnknown. `cqs.auth.topics` decides beforehand whether the caller may name a queue."""
 
 from __future__ import annotations
 
@@ -66,9 +66,9 @@ def _draft_pending(engine: Engine, topic: Topic, given: Subscription) -> Subscri
 
 
 async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscription:
-    """Adds a subscription to the topic. Returns `new`, a `draft`; or its endpoint's existing subscription, if that has
-    the attributes of `new`. A pending webhook then needs `confirmation.request`. Also raises SubscriptionLimitExceeded;
-    UnsupportedOperation while a node is alive that knows only queues."""
+    """Adds a subscription to the topic. `new` comes from `draft`. Returns `new`, or its endpoint's existing
+    subscription, if that has the attributes of `new`. A pending webhook then needs `confirmation.request`. Also raises
+    SubscriptionLimitExceeded; UnsupportedOperation while a node is alive whose version has no webhooks."""
     if not new.is_queue:
         await engine.cluster.require(WEBHOOKS)
         new = await passwords.seal(engine.key_ring, new)
@@ -120,8 +120,8 @@ async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> Non
 
 
 def find_same(key_ring: KeyRing, topic: Topic, wanted: Subscription) -> Subscription | None:
-    """Returns the subscription of that endpoint. Each account has its own for a URL or an address. One whose password
-    can't be decrypted matches any password, which is how that is given anew."""
+    """Returns the subscription of that endpoint. Each account has its own for a URL or an address. A subscription whose
+    password can't be decrypted matches any password, so that subscribing again replaces it."""
     if wanted.is_queue:
         return find_by_queue(topic, wanted.endpoint)
     key = wanted.owner, wanted.protocol, wanted.endpoint

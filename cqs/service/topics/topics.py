@@ -1,4 +1,4 @@
-"""The life of a topic: create, change, tag, delete, list.
+"""Creates, changes, tags, deletes and lists topics.
 
 Functions raise what `cqs.service.topics.rules` raises, StoreUnavailable and OutcomeUnknown; those that take a topic
 also NotFound. Changes are durable, and count on every node, when they return.
@@ -22,7 +22,7 @@ async def create(
     engine: Engine, key: TopicName, attributes: Mapping[str, str], tags: Mapping[str, str], client_region: str = ""
 ) -> Topic:
     """Returns the new topic, or the existing one of that name if it has the given attributes and tags, among others.
-    `client_region` as for a queue."""
+    `client_region` goes into a new topic's ARN, unless the server has a fixed region."""
     is_fifo = attributes.get("FifoTopic", "").lower() == "true"
     rules.check_name(key.name, is_fifo=is_fifo)
     rules.check_tags(tags)

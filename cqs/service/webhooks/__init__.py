@@ -1,4 +1,5 @@
-"""Subscriptions by HTTP and HTTPS. A publish only stores their copies, each subscription's in a queue of its own:
+"""Delivers published messages to webhooks, which are subscriptions by HTTP or HTTPS. A publish only stores a copy in
+each webhook's own queue, its backlog:
 
     publish ──► `backlog` ──► `sender` ──► POST ──┬─ 2xx ─────────────────────────► deleted
                    ▲                              ├─ 5xx, 429, no answer ─┬─ hidden until its retry (`policy`)

@@ -1,7 +1,8 @@
-"""Gives each webhook's backlog to one node, by rendezvous hashing over the live nodes of all data centres.
+"""Chooses the one node that posts to each webhook. It assigns the webhook's backlog, the queue of its waiting messages,
+by rendezvous hashing over the live nodes of all data centres.
 
-So a receiver's rate and its number of calls hold for the whole cluster. Nothing else depends on it: while nodes
-disagree, two of them receive from one queue, or none does until the next heartbeats.
+So the limits on a receiver's rate and concurrent calls hold for the whole cluster. Nothing else depends on it: while
+nodes disagree, two of them receive from one queue, or none does until the next heartbeats.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class Assignment:
         self._cluster = cluster
         self._nodes: set[str] = set()
         self._is_own: dict[int, bool] = {}
-        """By uid, for those nodes."""
+        """Whether each queue is this node's, by its uid. It holds while the live nodes are `_nodes`."""
 
     async def choose(self, queues: list[Queue]) -> dict[int, Queue]:
         """Returns this node's queues by uid; none while it can't tell."""

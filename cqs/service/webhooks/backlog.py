@@ -1,7 +1,9 @@
-"""What waits to be posted to a webhook: the messages of an ordinary standard queue, one for each subscription.
+"""Stores the messages that wait to be posted to a webhook. Each webhook has an ordinary standard queue for them, its
+backlog.
 
-Its account, WEBHOOK_ACCOUNT, is no account id, so no caller has it. A message's body is that of the request, and an
-attribute has what the headers need. Its tags name the subscription, and tell all nodes why its calls fail.
+The queue's account, WEBHOOK_ACCOUNT, is no valid account id, so no caller has it. A message's body is the body of the
+HTTP request, and one attribute, the heading, has the values for its headers. The queue's tags name the subscription,
+and tell all nodes why its calls fail.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from cqs.topic import WEBHOOK_ACCOUNT, Subscription, Topic, TopicName
 RETENTION_MS = 14 * 86_400_000
 FAILURE_TAG = "failure"
 HEADING = "AWS.cqs.webhook"
-"""No publisher may use a name with this prefix."""
+"""The name of the attribute that holds a `Heading`. No publisher may use a name with this prefix."""
 _log = structlog.get_logger("cqs.webhooks")
 
 
@@ -45,6 +47,7 @@ class Heading(NamedTuple):
     message_id: str
 
     def attach(self, given: MessageInput) -> MessageInput:
+        """Returns the message with this heading as an attribute."""
         attribute = Attribute(HEADING, "String", f"{self.form} {self.message_id}".encode())
         return replace(given, attributes=(*given.attributes, attribute))
 
@@ -65,7 +68,7 @@ def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
 
 
 def read_owner(queue: Queue) -> tuple[TopicName, str]:
-    """Returns the topic of such a queue, and the id of its subscription."""
+    """Returns the topic of a backlog, and the id of its subscription."""
     return TopicName(queue.tags["account"], queue.tags["topic"]), queue.tags["subscription"]
 
 
@@ -95,8 +98,8 @@ async def _find_or_create(engine: Engine, topic: Topic, subscription: Subscripti
 
 
 def discard(engine: Engine, topic: Topic, ended: Iterable[Subscription]) -> None:
-    """Deletes the queues of subscriptions that have ended, in the background. What that misses is never posted; it
-    expires, and then its sender deletes the queue."""
+    """Deletes the queues of subscriptions that have ended, in the background. If a queue is missed, its messages are
+    never posted. They expire, and then its sender deletes it."""
     for key in (name_queue(topic, one) for one in ended if one.is_webhook):
         engine.background.start_in_turn(f"discard {key.name}", partial(_delete, engine, key))
 

@@ -1,4 +1,4 @@
-"""The handshake by which a receiver agrees to its subscription.
+"""Implements the handshake by which a webhook's receiver agrees to its subscription.
 
     Subscribe ──► pending, with a secret token ──► SubscriptionConfirmation to the URL, retried like any copy
     ConfirmSubscription with that token ──► confirmed: it gets what is published from now on
@@ -74,8 +74,9 @@ async def confirm(engine: Engine, topic: Topic, token: str, *, is_authenticated:
 
 
 async def cancel(engine: Engine, topic: Topic, webhook: Subscription, base_url: str) -> None:
-    """Ends a confirmed webhook, and tells its receiver how to restore it. While a node is alive that would post this as
-    a request to confirm, it is ended for good. Also raises NotFound, and as `request`."""
+    """Ends a confirmed webhook, and tells its receiver how to restore it. While an older node is alive, which would
+    post that notice as a request to confirm, the subscription is removed for good instead. Also raises NotFound, and as
+    `request`."""
     if await engine.cluster.find_nodes_without(CANCELLED_WEBHOOKS):
         await subscriptions.unsubscribe(engine, topic, webhook.id)
         return

@@ -1,5 +1,5 @@
-"""The passwords of webhooks, which a stored subscription has sealed if it can. They are bound to its account and URL,
-so a record that is copied to another URL sends no password there. Coroutines raise as those of `KeyRing`."""
+"""Seals (encrypts) and reads the passwords of webhooks. A sealed password is bound to its subscription's account and
+URL, so a record that is copied to another URL sends no password there. Coroutines raise as those of `KeyRing`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""SNS's DeliveryPolicy: how often, how fast and as what a webhook's copies are posted. Pure.
+"""Parses and combines SNS's DeliveryPolicy, which sets a webhook's retries, rate limit and content type. The functions
+are pure.
 
 A topic has defaults for its subscriptions. Policies are stored as they were given. Version 0.2.0 stored any JSON
 object, so one that can't be read counts as none; and 0.3.0 stored unknown members, so only new policies are refused

@@ -1,8 +1,11 @@
-"""Posts the backlog of one webhook. It is a consumer like any other: a message is deleted only after its receiver, its
-dead-letter queue or the kept copies have it, so a crash repeats a call and loses none. Its receives count its attempts.
+"""Posts the messages that wait in one webhook's queue, its backlog.
+
+The sender is an ordinary consumer. It deletes a message only after the receiver has accepted it, or after it is in the
+dead-letter queue or among the kept copies (the internal queue of undeliverable messages). So a crash may repeat a call,
+but loses none. A message's receive count is its number of attempts.
 
 A call holds memory and a socket until it is answered, so slow receivers would fill any budget that they shared with the
-others. A node therefore has three, each shared fairly:
+others. A node therefore has three budgets of memory, each shared fairly:
 
     failing   the calls to a receiver whose last call failed
     prompt    as many calls at once as a receiver has answered promptly in the last PROMPT_S, which keeps up its rate;
@@ -45,12 +48,13 @@ from cqs.util.tasks import report_failure
 
 CALLS_MAX = 32
 CALL_BYTES_MIN = 256 << 10
-"""A call counts as at least this much, which bounds a node's connections."""
+"""The least memory that a call is charged, which bounds a node's connections."""
 PROMPT_BYTES, SLOW_BYTES, FAILING_BYTES = 192 << 20, 64 << 20, 64 << 20
 PROMPT_S = 1.0
+"""The longest time in which an answer counts as prompt."""
 LEASE_MARGIN_MS = 15_000
 AGE_DAYS_MAX = backlog.RETENTION_MS // 86_400_000 - 1
-"""An older copy is given up without a call, so that the head of a backlog is set aside before it expires."""
+"""The age at which a message is given up without a call, so that it is set aside before it expires."""
 WAIT_S, PAUSE_S, REPORT_S, CLEAN_UP_S = 20, 1, 10, 600
 USER_AGENT = "Amazon Simple Notification Service Agent"
 _log = structlog.get_logger("cqs.webhooks")
@@ -85,7 +89,7 @@ class _Target(NamedTuple):
     compiled: CompiledTopic
     subscription: Subscription
     password: str | None
-    """It is None if the master key does not decrypt it."""
+    """The webhook's password, or None if the master key does not decrypt it."""
 
 
 class _Outgoing(NamedTuple):

@@ -1,4 +1,5 @@
-"""The URLs of webhooks. A password is kept apart from its URL, so that no log, page or journal can show it."""
+"""Parses and checks the URLs of webhooks. A password is kept apart from its URL, so that no log, page or journal can
+show it."""
 
 from __future__ import annotations
 
