@@ -1,4 +1,5 @@
-"""The event journal: what happened to every message, as lines of JSON in files that Spark reads (`cqs.events`).
+"""The event journal: what happened to every message, as lines of JSON in files that Spark reads (`cqs.events`). A
+separate process, the recorder, writes the files. One run of it is called an incarnation.
 
     event loop                                  recorder process, in idle time
     ──────────                                  ───────────────────────

@@ -1,4 +1,5 @@
-"""The archive: the bucket or shared directory to which servers upload their journals, and from which audits read them.
+"""Reads and writes the archive, which is the bucket or shared directory to which servers upload their journals, and
+from which audits read them.
 
     URL/2026-01-31/12/api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.gz
 

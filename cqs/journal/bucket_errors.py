@@ -1,4 +1,4 @@
-"""The reason in one of obstore's errors, as a line for the log and for /ready.
+"""Reduces an error of obstore, the S3 client, to one line without secrets, for the log and for /ready.
 
 Such an error holds URLs and the whole response, in which a storage may repeat a token or a signature.
 """
@@ -13,7 +13,8 @@ REASON_CHARS_MAX = 600
 _HIDDEN = "[hidden]"
 _SECRET_NAME = re.compile(r"AWS_\w*(SECRET_ACCESS_KEY|TOKEN|KEY_BASE64)")
 _ARN_OR_TOKEN = re.compile(r"(arn:[\w:/+=.@-]+|x-amz-[a-z-]+)|[\w+/=%-]{40,}")
-"""A role's secrets are in no variable, so they are recognized by their length."""
+"""Matches a possible token, or in group 1 an ARN or header name, which is kept. A role's secrets are in no variable, so
+they are recognized by their length."""
 _CAUSE = re.compile(
     r'message: "([^"]+)"|InvalidCertificate\((?:\s|Other\w*\()*(\w+)|(TimedOut|dns error|Tunnel\w+|ProxyAuth\w+)'
 )

@@ -1,4 +1,5 @@
-"""A bucket's settings: the AWS_* variables, translated for obstore (docs/reference/buckets.md).
+"""Translates the AWS_* environment variables into settings for obstore, the S3 client that uploads the journal
+(docs/reference/buckets.md).
 
 obstore reads many of them itself, and silently skips the rest. Here a variable is refused if no upload could succeed.
 One that merely has no effect gets a warning, since servers share their environment with other programs.

@@ -1,17 +1,20 @@
-"""A bounded buffer for what the event loop has reported and the recorder has not been given yet.
+"""Buffers the journal's events, within a limit, until they go to the recorder, the process that writes the files.
+
+A call is one report to the event listener, with an event for each of its messages. A frame is many calls, encoded as
+bytes.
 
 put(call) put(call) … ──────────► frame │ frame │ frame ──► take()
 up to about LINES_MAX events      as bytes, at most about bytes_max; what does not fit is counted, and the next frame
 of a kind, as plain values        has the count
 
-Between two frames, requests drive the code that makes them out of the CPU caches, and each frame wakes the recorder: so
-a frame has a cost of its own, and frames are large.
+Frames are large because each has a fixed cost: it wakes the recorder, and the code that builds it has left the CPU's
+caches since the last frame.
 
 Values are copied out of messages at once, into flat lists. Then the messages are still in the CPU's cache, which makes
 it cheaper than later, and the journal keeps no body alive. Each `add` notes its call itself, to spare every request
 one more function call.
 
-Not the body but its length and its digest are kept. The digest is already known if the body has been in memory since it
+Of a body, only the length and the digest are kept. The digest is already known if the body has been in memory since it
 was sent; a body read from the store is hashed again. Outside FIFO queues a message's `sequence` is not kept: it holds a
 pool's priority and key, also after a move out of the pool.
 """
@@ -45,7 +48,8 @@ from cqs.message import Attribute, Message
 from cqs.queue import Queue
 
 LINES_MAX = 1_000
-"""So many events of one kind end a frame. They become one line of text, which a reader must hold in memory."""
+"""The number of events of one kind that ends a frame. They become one line of text, which a reader must hold in
+memory."""
 _ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 _OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
 _ORDER = {"tenant": "", "sequence": 0}
@@ -90,8 +94,9 @@ class EventBatch:
     fields in _NAMES."""
 
     def __init__(self, event: EventName, calls: list[Any], now_ms: Callable[[], int], full: Callable[[], None]) -> None:
-        """`calls` is the list that all kinds share, as in a pack (`cqs.journal.calls`), but with the queue itself for
-        its index. `full` is called when there are LINES_MAX events or more."""
+        """Creates an empty batch. `calls` is a flat list that all batches share, with five values for each call: its
+        kind, number of events, time, queue and common value. `full` is called when there are LINES_MAX events or
+        more."""
         self._event = event.value
         self._names = _NAMES.get(event, ())
         self._calls = calls
@@ -101,11 +106,11 @@ class EventBatch:
 
     def clear(self) -> None:
         self.items: list[Any] = []
-        """One for each event; of messages, the address."""
+        """One value for each event. For a message, this is its address (its id in the store)."""
         self._digests = bytearray()
         self._numbers: list[int] = []
         self._rare: dict[int, tuple[Any, ...]] = {}
-        """What few messages have, by their place."""
+        """The fields that few messages have, such as a group, by the event's index in `items`."""
 
     def add(self, queue: Queue, items: Sequence[Any], common: Any) -> None:
         """Records one call of the listener at the present time, with an event for each item. There must be at least
@@ -116,7 +121,8 @@ class EventBatch:
             self._full()
 
     def fields(self) -> Fields:
-        """Returns for each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
+        """Returns for each field of `cqs.events.Line` one value per event, except that digests are joined. The recorder
+        formats the fields in RAW."""
         if len(self._names) > 1:
             return to_columns(self._names, self.items)
         return dict.fromkeys(self._names, self.items)
@@ -209,6 +215,7 @@ KINDS: dict[EventName, type[EventBatch]] = dict.fromkeys(EventName, EventBatch) 
     EventName.FROM_STORE: _Receives,
     EventName.GIVEN_BACK: _Receives,
 }
+"""The class that collects each kind of event."""
 
 
 _QUEUE = slice(3, None, CALL)
@@ -230,13 +237,13 @@ class Buffer:
         self._bytes_max = bytes_max
         self._calls: list[Any] = []
         self.batches = {event: kind(event, self._calls, clock.now_ms, self._full) for event, kind in KINDS.items()}
-        """By kind. A short call may be added there directly."""
+        """The batch of each kind of event. A call with few events may be added to it directly."""
         self._frames: deque[Frame] = deque()
         self._bytes = 0
         self._unreported = 0
         self.dropped = 0
         self.is_ready: Callable[[], None] = lambda: None
-        """Called when a frame is full."""
+        """The callback for when a frame is full."""
 
     def put(self, event: EventName, queue: Queue, items: Sequence[Any], common: Any = "") -> None:
         """Records an event for each item at the present time, however many there are. `common` is the value that they

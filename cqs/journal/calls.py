@@ -1,6 +1,10 @@
-"""The event listener's calls as bytes, between the server and its recorder: flat lists for `marshal`. Version 2 of its
-format does not search for repetitions, which would take longer than writing them; values that many calls share are
-stored once per frame.
+"""Defines the protocol between the server and the recorder, the process that writes the journal's files.
+
+A call is one report to the event listener, such as a send of ten messages, and has an event for each. A pack holds many
+calls, and a group holds a pack's events of one kind, as columns.
+
+All are flat lists for `marshal`. Version 2 of its format does not search for repetitions, which would take longer than
+writing them. Values that many calls share are stored once per frame.
 
     to the recorder    (events missing before, pack)    or None: end of the stream
               pack     ([queue, …], [event, events, time in ms, index of the queue, shared value, … per call, in order],
@@ -27,7 +31,7 @@ from cqs.events import Line
 
 _FORMAT = 2
 Fields = dict[str, Any]
-"""By name, the values of several events."""
+"""Columns: for each field's name, its values in several events."""
 Place = tuple[str, str, int, int, bool, bool, bool, int]
 PLACE = ("account", "queue", "uid", "generation", "is_fifo", "is_pool", "is_single_delivery", "shard")
 """The fields of a Place, which is a queue or one of its shards."""
@@ -40,8 +44,9 @@ CALL = 5
 Pack = tuple[list[Place], list[Any], dict[str, Group]]
 NOTHING: Pack = [], [], {}
 Note = tuple[str, str, dict[str, Any]]
-"""For the server's log: level, event, fields."""
+"""An entry that the recorder sends to the server's log: its level, event and fields."""
 GOODBYE = marshal.dumps(None, _FORMAT)
+"""The frame that tells the recorder to close its file and exit."""
 
 
 class Report(NamedTuple):

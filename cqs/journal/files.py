@@ -1,5 +1,7 @@
-"""The journal's directory: file names, finishing, pruning. Used by the writer, and by `cqs journal` beside a running
-server.
+"""Names, lists, compresses and prunes the files in the journal's directory. The process that writes them uses this, and
+so does `cqs journal` beside a running server.
+
+A name has the node, the start and the id of the incarnation (one run of the writing process), and the file's number.
 
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.open     being written, locked (flock) by its writer
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.gz       finished
@@ -41,7 +43,7 @@ _NAME = re.compile(
 _MARK = ".{}.uploaded"
 _COPY_BYTES = 1 << 20
 _LEVEL = 1
-"""A third of the time that zlib takes, and fewer bytes."""
+"""The level of compression. With ISA-L it needs a third of the time that zlib takes, and fewer bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +136,7 @@ def prune(folder: Path, bytes_max: int, *, counts_uploaded: bool = False) -> tup
 
 
 def delete(path: Path) -> None:
-    """Deletes a finished file and its mark. Raises OSError."""
+    """Deletes a finished file and the empty file that marks it as uploaded. Raises OSError."""
     path.unlink(missing_ok=True)
     _mark_of(path).unlink(missing_ok=True)
 

@@ -1,8 +1,11 @@
-"""The event listener that writes the journal. It puts each call into a buffer, which makes bytes of many calls at once;
-the rest is done by the recorder, a process of its own, because a thread would take the GIL from the event loop.
+"""Records what happens to each message in the journal, which audits and replays read.
 
-Sampling selects messages by a hash of their address: of each message either every event is written, or none. Events of
-a whole queue are always written. The event of a publish goes with its copy, or else by the publish's own id.
+`Journal` is an event listener that only puts events into a buffer. The recorder writes them to files. It is a process
+of its own, because a thread would take the GIL from the event loop.
+
+Sampling selects messages by a hash of their address (their id in the store): of each message either every event is
+written, or none. Events of a whole queue are always written. The event of a publish is sampled by the address of the
+copy that it made, or by its own id if it made none.
 """
 
 from __future__ import annotations
@@ -30,9 +33,10 @@ from cqs.runs import Run, encode_runs
 from cqs.topic import Copy, CopyOutcome, Published, Topic
 
 NOTHING_MS = 1_000
-"""Empty receives of a queue, and the calls of its consumers, are summed up for about this long."""
+"""The period over which a queue's empty receives, and the calls of its consumers, are summed up."""
 BEAT_MS = 10_000
-"""At least this often, a line says that everything reported before is written (`spark_jobs.checks.window`)."""
+"""The interval of the heartbeat, a line which says that everything reported before is written
+(`spark_jobs.checks.window`)."""
 _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_ms=0)
 
 
@@ -51,9 +55,11 @@ class Journal:
         self._arrivals: dict[int, int] = {}
         self._used: dict[int, Queue] = {}
         self.on_beat: Callable[[list[Queue]], None] = lambda _: None
-        """Called before each sign of life and at the end, with the queues that have got messages since."""
+        """The callback before each heartbeat and at the end. It gets the queues that have got messages since its last
+        call."""
         self._empty_receives: dict[int, tuple[Queue, int, int]] = {}
-        """By uid: the queue, the number of empty receives, and the time of the last one."""
+        """The empty receives that are not yet recorded, by the queue's uid: the queue, the number of empty receives,
+        and the time of the last one."""
         self._empty_since_ms = 0
         self.consumers = ConsumerCounter(clock) if rules.sample_every == 1 else None
         self._consumers_since_ms = 0
@@ -67,7 +73,7 @@ class Journal:
 
     @property
     def dropped(self) -> int:
-        """Events since the start that are missing in the journal, as far as known."""
+        """The number of events since the start that are missing in the journal, as far as known."""
         return self.buffer.dropped
 
     @property

@@ -1,5 +1,8 @@
-"""Builds lines of text, and numbers their events. Belongs to the recorder: a number is assigned when a line is written,
-never before, so that a gap in the numbers is a real one.
+"""Encodes events as the journal's lines of JSON, and numbers them. One line holds many events of one kind, with a list
+of values, a column, for each field.
+
+This runs in the recorder, the process that writes the files. A number is assigned only when its line is written, so
+that a gap in the numbers means lost events.
 
     {"v":2,"node":"api-1","incarnation":"…","event":"received","number":[17,18],"at_ms":[…],"queue":["orders"],…
     └──────────── head ───────────────────────────────────────┘└───── columns ──────────
@@ -7,9 +10,11 @@ never before, so that a gap in the numbers is a real one.
 Numbers follow the order in which calls were reported, whichever line an event is in. The lines of a frame are in the
 order of their last events, so that a file's last line has its highest number.
 
-The recorder writes the columns of calls and the raw fields (`cqs.journal.calls`). This runs for every
-event of a busy server, on a core that the server may share: the frequent columns are written without making an object
-for each event.
+The server sends most columns already encoded (`cqs.journal.calls`). The recorder adds the raw fields, such as ids and
+digests, and the columns of calls. A call is one report of the server, whose events share a time and a queue.
+
+This module runs for every event of a busy server, on a core that the server may share: the frequent columns are written
+without making an object for each event.
 """
 
 from __future__ import annotations
@@ -32,7 +37,8 @@ from cqs.util.crc import crc32
 _DIGEST_BYTES = 16
 _flat = chain.from_iterable
 Call = tuple[int, int, int, Place, Any]
-"""The number of its first event, how many it has, its time, its queue, and the value that they share."""
+"""One call: the number of its first event, its count of events, its time, its queue, and the value that its events
+share."""
 
 
 def of_calls(event: str, calls: Sequence[Call]) -> Fields:

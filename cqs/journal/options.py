@@ -1,4 +1,4 @@
-"""The journal's settings, shared by the server and the recorder."""
+"""Holds the journal's settings, which the server passes to the recorder, the process that writes the files."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ class JournalOptions:
     folder: Path
     node: str
     sample_every: int = 1
-    """One message in this many is recorded; 1 = all."""
+    """The sampling rate: one message in this many is recorded, so 1 records all."""
     file_bytes_max: int = 64_000_000
     file_age_ms: int = 600_000
     disk_bytes_max: int = 10_000_000_000
     buffer_bytes_max: int = 64_000_000
     has_digests: bool = True
-    """Off for encrypted messages: a short body can be guessed from its digest."""
+    """Whether the digests of bodies are recorded. It is off for encrypted messages, since a short body can be guessed
+    from its digest."""
     is_uploaded: bool = False
-    """An audit waits for the files, so the recorder must not wait for an idle core."""
+    """Whether the files are uploaded to an archive. An audit then waits for them, so the recorder must not wait for an
+    idle core."""
 
     def packed(self) -> str:
         """Returns the options as text, for the recorder's command line."""

@@ -15,7 +15,8 @@ from cqs.events import COLUMNS, VERSION, Head, Line
 from cqs.journal.files import JournalFile
 
 _PIECE_BYTES = 8_192
-"""Unpacked at a time; damaged data takes its whole piece with it. The default is 128 KiB from Python 3.14 on."""
+"""How many bytes are decompressed at a time. It is small, since damage loses a whole piece. The default is 128 KiB from
+Python 3.14 on."""
 
 
 class Text(NamedTuple):

@@ -1,4 +1,5 @@
-"""Writes reported events to the journal's files: the work of the recorder's process (`cqs.journal.recording`).
+"""Writes events to the journal's files. It runs in a process of its own (`cqs.journal.recording`), and gets the events
+from the server in encoded batches, called frames.
 
 It survives a full disk and a lost directory: it counts lost events, retries every RETRY_MS, and when a write succeeds,
 writes how many are missing.
@@ -20,8 +21,9 @@ RETRY_MS = 1_000
 
 
 def leave_unended(rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
-    """If a journal was kept before, leaves a file without a closing line, for an incarnation that keeps none: its
-    reader sees that events may have happened since. Does nothing in a directory without a journal. Raises OSError."""
+    """Marks a gap in an existing journal, for a server that starts with the journal off. It leaves a file without a
+    closing line, from which readers see that events may be missing. Does nothing in a directory without a journal.
+    Raises OSError."""
     if files.find_files(rules.folder):
         recorder = Recorder(rules, clock, rng)
         recorder.open()

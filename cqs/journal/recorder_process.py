@@ -1,4 +1,5 @@
-"""The recorder process, seen from the server.
+"""Starts, feeds and restarts the recorder, the child process that writes the journal's files. A frame is an encoded
+batch of events, and an incarnation is one run of the recorder.
 
     event loop  Buffer ── frames ──►  recorder (cqs.journal.recording) ──► files
                        ◄─ reports ──  how many lines are done, and lost
@@ -42,7 +43,7 @@ class RecorderProcess:
         self._buffer = buffer
         self._child: Child | None = None
         self.unreported = 0
-        """Lines that were sent to the recorder and not reported by it yet."""
+        """The number of events that were sent to the recorder and not reported by it yet."""
         self.trouble = ""
         """Why nothing can be written now, or "" if all is well."""
         self._started_s = 0.0

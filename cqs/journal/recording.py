@@ -1,4 +1,5 @@
-"""The recorder's process: `python -m cqs.journal.recording SOCKET OPTIONS`, started by `cqs.journal.recorder_process`.
+"""Runs the recorder, the process that writes the server's events to the journal's files. `cqs.journal.recorder_process`
+starts it as `python -m cqs.journal.recording SOCKET OPTIONS`.
 
     SOCKET ──► frames ──► Recorder (numbers, text, checksums, files) ──► reports ──► SOCKET
 
@@ -6,10 +7,10 @@ It lives as long as the other end of the socket is open. When the server says go
 if the server vanishes, what has arrived is written, and the missing closing line shows that there was more. Its first
 report says that the first file has begun, or why it can't.
 
-It runs only when a core is otherwise idle (SCHED_IDLE). With a mere nice value it kept SQLite's writer, which commits
-wait for, off its core for up to a millisecond each time: 7 % of the messages a second in batches. When there is no idle
-time at all, the server's buffer fills up, and what then does not fit is counted and reported; a server that stops takes
-it out of that class, where it may. A journal that is uploaded must arrive in time on a busy machine too, so its
+It runs only when a core is otherwise idle (SCHED_IDLE). With a mere nice value, it held up the process that commits to
+SQLite for up to a millisecond at a time, which cost 7 % of the throughput of batches. When there is no idle time at
+all, the server's buffer fills up, and what then does not fit is counted and reported. A stopping server restores the
+recorder's priority, if it is allowed to. A journal that is uploaded must arrive in time on a busy machine too, so its
 recorder gets a fair share of the CPU (SCHED_BATCH).
 """
 
@@ -33,7 +34,8 @@ from cqs.util.frames import framed, take_frames
 _TICK_S = 1.0
 _READ_BYTES = 1 << 18
 _GARBAGE_AFTER = 50_000
-"""Tuples and lists: more than those of a frame, which the garbage collector would traverse in vain."""
+"""The garbage collector's threshold. It is above the number of tuples and lists in a frame, which the collector would
+traverse in vain."""
 
 
 def serve(link: socket.socket, recorder: Recorder) -> None:

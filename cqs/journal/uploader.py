@@ -1,7 +1,8 @@
-"""The uploader's process (`cqs.journal.uploading`), seen from the server.
+"""Starts and watches the child process (`cqs.journal.uploading`) that uploads finished journal files to the archive, a
+bucket or shared directory.
 
 It runs as long as the server does. So a pair's hand-over never waits for the archive, and a standby goes on uploading
-the files of its last term.
+the files that it wrote while it was active.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from cqs.util.child_process import Child
 RESTART_S = 1.0
 STOP_S_MAX = 120.0
 LATE_S = 60.0
+"""How long a finished file may wait before the storage is reported as slow."""
 NEW_REASON_MS = 60_000
 """A new reason for the same outage is logged at most this often: it may differ only in a request's id."""
 _log = structlog.get_logger("cqs.journal")

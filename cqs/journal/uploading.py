@@ -1,4 +1,5 @@
-"""The uploader's process: `python -m cqs.journal.uploading SOCKET FOLDER URL`, started by `cqs.journal.uploader`.
+"""Runs the process that uploads journal files to the archive, a bucket or shared directory. `cqs.journal.uploader`
+starts it as `python -m cqs.journal.uploading SOCKET FOLDER URL`.
 
 It puts every finished file of the folder into the archive, whoever wrote it, and then marks it as uploaded. If it dies
 between the two, the file is uploaded again. Workers share a folder, so each locks the file that it uploads.
@@ -30,7 +31,7 @@ from cqs.util.frames import framed
 POLL_S = 2.0
 GIVE_UP_S = 10
 KEPT_FILES = 128
-"""So many uploaded files stay in the folder, for `cqs journal tail` and for a restart to find its predecessor."""
+"""How many uploaded files stay in the folder, for `cqs journal tail` and for a restart to find its predecessor."""
 _LAST_POLL_S = 0.5
 
 

@@ -1,5 +1,8 @@
-"""Writes one incarnation's files, one after the other. Belongs to the recorder. Raises OSError and stays usable: what a
-failed write left in the file is cut off, so that a line is complete or absent."""
+"""Writes the journal files of one incarnation, which is one run of the recorder's process, one file after the other.
+
+Methods raise OSError, and the writer stays usable. It cuts off the remains of a failed write, so that a line is
+complete or absent.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,8 @@ class Writer:
 
     def open(self) -> None:
         """Begins a file with its opening line, if none is open, and recreates the directory if it was deleted. The
-        first line of an incarnation names the previous one, so that it is missed even if all of its files are gone."""
+        first line of an incarnation names its predecessor, so that a reader notices even if all of the predecessor's
+        files are gone."""
         if self._fd >= 0:
             return
         self._folder.mkdir(exist_ok=True)
@@ -74,15 +78,15 @@ class Writer:
 
     @property
     def is_due(self) -> bool:
-        """The file is full, or it is old and has more than its opening line. `alive` counts: only finished files tell
-        the streaming audit that time has passed."""
+        """Whether the file should be closed: it is full, or it is old and has more than its opening line. A heartbeat
+        counts as a line, since only finished files tell the streaming audit that time has passed."""
         happened = self._counts.total() - 1
         is_old = self._clock.now_ms() - self._opened_ms >= self._file_age_ms
         return self._fd >= 0 and (self._bytes >= self._file_bytes_max or (is_old and happened > 0))
 
     def close(self, *, is_last: bool = False) -> None:
         """Ends the file with its closing line, if one is open. It is synced to the disk only once compressed: syncing
-        all of it before would delay the store's commits. `is_last`: no other file follows."""
+        all of it before would delay the store's commits. `is_last` says that no other file follows."""
         if self._fd < 0:
             return
         mark = self._numberer.number
