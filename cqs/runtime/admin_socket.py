@@ -1,4 +1,4 @@
-"""`cqs user` and `cqs key` for whoever has a server's data, and so needs no access key.
+"""Runs `cqs user` and `cqs key` without an access key, for an operator who has access to a server's data.
 
     the store can be opened          ─► `perform`, in the command's process
     a server holds the data folder   ─► `ask` ─► admin.sock in that folder ─► `perform`, in the server
@@ -42,7 +42,8 @@ _log = structlog.get_logger("cqs.identities")
 
 class Call(msgspec.Struct, frozen=True):
     """Asks for an action of `cqs.api.actions.identities`, with its members by their wire names. `who` is the system
-    user. `sample` is anything that the command's first master key has encrypted, if it was given one."""
+    user. `sample` is a text encrypted with the command's first master key, if it has one, so that the server can check
+    that it uses the same key."""
 
     who: str
     action: str

@@ -3,8 +3,8 @@
     store    memory (--in-memory) │ Cassandra (--cassandra) │ PostgreSQL (--postgres) │ SQLite
     cache    Redis (--redis, or --redis spawn for a private one) │ memory
 
-A node on Cassandra is one of those that share the keyspace, and needs Redis to share the hot state with them. Any other
-node is standalone; on PostgreSQL, for as long as it is the active one.
+Nodes on one Cassandra keyspace form a cluster, and need Redis to share the hot state. Any other node works alone, as
+does the active server of a pair on PostgreSQL.
 """
 
 from __future__ import annotations

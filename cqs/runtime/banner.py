@@ -1,4 +1,4 @@
-"""The startup banner: the endpoint, where the data is, and a command to paste for each client."""
+"""Prints the startup banner: the endpoint, where the data is, and a command to paste for each client."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ class Banner:
     account: str
     queue_count: int
     console: str = ""
-    """Its URL, "" if it is off."""
+    """The console's URL, or "" if it is off."""
     is_local: bool = True
-    """It listens on loopback only."""
+    """Whether the server listens on loopback only."""
     role: str = ""
-    """In a pair: active or standby."""
+    """The server's role in a pair, active or standby, or "" if it is in none."""
     public_url: str = ""
     """The URL in the clients' commands, if they can't use `endpoint`."""
 

@@ -15,8 +15,9 @@ from cqs.service.engine import Engine
 
 
 async def declare(engine: Engine, declared: Sequence[DeclaredQueue], home: str = "") -> list[str]:
-    """Creates or updates the declared queues, in order. Raises ConfigError, naming the queue and the reason. What an
-    account other than `home`, if given, may have caused is returned as such a text instead."""
+    """Creates or updates the declared queues, in order. Raises ConfigError, naming the queue and the reason. If `home`,
+    the server's own account, is given, a refusal of another account's queue is returned as a text instead, since that
+    account may have caused it."""
     refused = []
     for queue in declared:
         key, changes = QueueName(queue.account, queue.name), None

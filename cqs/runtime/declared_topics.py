@@ -28,8 +28,8 @@ async def declare(
 ) -> list[str]:
     """Creates or updates the declared topics and subscriptions, whose queues must exist. Raises ConfigError, naming the
     topic, the subscription and the reason; for each optional subscription that is refused, returns such a text instead.
-    If an account other than `home` owns the topic or one of its subscriptions, and so may be the cause, the text is
-    added to `refused`, if that is given."""
+    If an account other than `home`, the server's own, owns the topic or one of its subscriptions, and so may be the
+    cause, the text is added to `refused`, if that is given."""
     warnings = []
 
     async def refuse(wanted: DeclaredTopic, error: ConfigError) -> None:
@@ -87,8 +87,8 @@ async def _declare_subscription(engine: Engine, topic: Topic, wanted: DeclaredSu
 
 
 async def _declare_webhook(engine: Engine, topic: Topic, url: str, attributes: Mapping[str, str]) -> None:
-    """Subscribes or updates a declared webhook. The operator's word confirms it, also if a client has subscribed it. A
-    new password replaces the old one, or the receiver would get each message twice."""
+    """Subscribes or updates a declared webhook. A declared webhook needs no confirmation, even if a client has
+    subscribed it. A new password replaces the old one, or the receiver would get each message twice."""
     drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), url, attributes, url.partition(":")[0])
     new = await passwords.seal(engine.key_ring, replace(drafted, is_pending=False, is_authenticated=True))
     alike = (one for one in topic.subscriptions if (one.owner, one.endpoint) == (new.owner, new.endpoint))

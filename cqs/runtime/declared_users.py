@@ -1,5 +1,6 @@
-"""Applies the users file before the server accepts requests, and again at each SIGHUP and each renewal of its mounted
-Secret. The rules are those of `cqs.auth.users_sync`."""
+"""Applies the users file, which declares users and their access keys, to the store. This happens before the server
+accepts requests, at each SIGHUP, and when Kubernetes renews the file's mounted Secret. `cqs.auth.users_sync` decides
+what to change."""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ from cqs.util.aio import with_timeout
 RETRY_S = 5.0
 _ACTION = "ApplyUsersFile"
 _NOT_APPLIED = "An entry of the users file is not applied. The log and `cqs doctor` say which, and why."
-"""It names no user or key, since anybody may read /ready."""
+"""The trouble that /ready shows. It names no user or key, since anybody may read /ready."""
 _log = structlog.get_logger("cqs.identities")
 
 

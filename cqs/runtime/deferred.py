@@ -1,5 +1,5 @@
-"""The parts of a server that no simple SQS call needs, and that are therefore imported after its start: everything that
-uses aiohttp, Jinja or Prometheus's client. They are imported in a thread, so the queues are served meanwhile."""
+"""Speeds up a server's start by importing later the parts that no simple SQS call needs: everything that uses aiohttp,
+Jinja or Prometheus's client. They are imported in a thread, so the queues are served meanwhile."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class DeferredWebhookClient:
     Belongs to one event loop."""
 
     def __init__(self, config: Config) -> None:
-        """Builds it at once if it has a file of authorities to check. Raises ConfigError."""
+        """Builds the client at once if `webhook_ca` is set, so that a bad file stops the start. Raises ConfigError."""
         self._config = config
         self._lock = asyncio.Lock()
         self._client: WebhookClient | None = None

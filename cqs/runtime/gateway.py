@@ -1,4 +1,7 @@
-"""The HTTP server of a server of a pair. It outlasts the terms, so that no change of role closes a connection.
+"""Keeps one HTTP server running on each server of a pair, so that no change of role closes a connection.
+
+In a pair, one server is active and the other stands by. A term is the time for which a server is active, and has its
+own engine, which serves the queues. The relay forwards calls to the active server, or holds them until there is one.
 
     outside a term    an empty engine refuses every call, and the relay takes it (`cqs.api.forwarding`)
     during a term     the term's engine serves; the relay takes what it refuses, as when its lease has lapsed
@@ -82,9 +85,10 @@ class Gateway:
         self._partition = PartitionWatch(election, self.peers, SystemClock())
         self._loops: list[asyncio.Task[None]] = []
         self._served_s = 0.0
-        """When a call would last have found a server; at first, when this one started."""
+        """The last time at which some server could serve calls. At first, it is this server's start."""
         self._stopping_since_s: float | None = None
         self.peer_key = secrets.token_bytes(32) if self._hold_s else b""
+        """The secret by which the other servers authenticate to this one. It is empty if forwarding is off."""
 
     async def start(self, sockets: Sequence[socket.socket]) -> None:
         """Begins to serve HTTP on the sockets as a standby, and to look for the other servers."""
@@ -162,7 +166,8 @@ class Gateway:
         self._election.is_leaving = True
 
     async def linger(self) -> None:
-        """After `announce_stop`: passes calls on for LINGER_S, and until none is held, if anybody takes them."""
+        """Keeps forwarding calls for LINGER_S, and until none is held, as long as another server is reachable. Call it
+        after `announce_stop`."""
         assert self._stopping_since_s is not None
         if self.peer_key and self._election.is_store_reached:
             await self._election.try_win()  # It wins no more, but may see a server that has just joined.
@@ -190,10 +195,12 @@ class Gateway:
         return self._election.refusal or _CHANGING
 
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
+        """Returns why this dispatcher may not serve a call now, or "" if it may."""
         self._partition.is_called = True  # Every call asks this, and nothing else does.
         return self._election.refusal if dispatcher is self._dispatcher else self.refuse()
 
     async def pass_on(self, request: Request, refusal: str, waited_s: float, outlasts_client: bool) -> Reply:
+        """Hands a refused call to the relay, and returns the reply. Raises NotServing if no server takes it."""
         if not self.peer_key:
             raise NotServing(refusal)
         try:
@@ -203,8 +210,8 @@ class Gateway:
         return await passed.dispatch(passed.request) if isinstance(passed, Passed) else passed
 
     def explain_not_accepting(self) -> str:
-        """Returns why a call would be better off at another server. While none is active, it is held here as well as
-        there."""
+        """Returns why a call would be better off at another server, or "" if it would not. While no server is active,
+        this one can hold a call as well as any other."""
         if self._stopping_since_s is not None:
             return "stopping"
         if self._can_place_call():

@@ -18,7 +18,7 @@ from __future__ import annotations
 import gc
 
 SURVIVORS_MAX = 20_000
-"""Objects; scanning them takes about 10 ms."""
+"""How many objects must survive a full scan before they are set aside. Scanning them takes about 10 ms."""
 
 
 class _Freezer:

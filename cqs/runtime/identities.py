@@ -1,9 +1,12 @@
-"""The identities of a running server: accounts, users and keys in the chosen store.
+"""Loads a server's identities (accounts, users and access keys) from the store, and checks its master key.
+
+The master key encrypts three kinds of stored keys: the secrets of access keys, the data keys that encrypt messages, and
+the sealing keys that encrypt the server's own secrets, such as webhook passwords.
 
     open ─► master key ─► keys read, each one decrypted ─► serving, a refresh each second
 
-The master key that encrypts secrets comes from the configuration, or is a file in the data folder created at the first
-start; in memory it lives only as long as what it encrypts. All nodes of a cluster must have the same one.
+The master key comes from the configuration, or from a file in the data folder that is created at the first start. A
+server in memory makes up a temporary one. All nodes of a cluster must have the same one.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ class AuthServices:
     accounts: Accounts
     credentials: Credentials
     key_ring: KeyRing = field(default_factory=KeyRing)
-    """For the server's own secrets; without a master key if others could not read what it seals."""
+    """Encrypts the server's own secrets. It has no master key if another server, or the next start, could not decrypt
+    them."""
 
 
 async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
@@ -98,7 +102,8 @@ def is_decrypted(config: Config, identities: Identities) -> bool:
 
 
 def check_master_key(config: Config, stored: Identities) -> str:
-    """Raises ConfigError unless a server can start with these access keys. Returns a problem that it can bear."""
+    """Raises ConfigError unless a server can start with these access keys. Returns a problem that does not prevent the
+    start, or ""."""
     problem = find_key_problem(config, stored)
     if problem and config.security.auth != "open":
         raise ConfigError(problem)

@@ -1,4 +1,5 @@
-"""Watches a running server's keys. It has them in memory, so it would serve until its next start and only then fail."""
+"""Warns when a running server's encryption keys are lost or damaged on disk. The server has them in memory, so it would
+otherwise serve until its next start, and only then fail."""
 
 from __future__ import annotations
 
@@ -30,6 +31,8 @@ def find_key_file(loaded: Loaded[Config]) -> Path | None:
 
 
 def has_dropped_encryption(config: Config, stored: Identities) -> bool:
+    """Returns whether the store has been encrypting messages, and the settings turn that off without allowing plain
+    text."""
     security = config.security
     return bool(stored.data_keys) and not (security.is_encrypt_messages or security.is_allow_plain_messages)
 
@@ -54,8 +57,8 @@ class KeyWatch:
         self.trouble = await asyncio.to_thread(self._find_trouble)
 
     def find_file_problem(self, *, must_be_first: bool = False) -> str:
-        """Returns what the key file lacks of the keys in use, as sentences. `must_be_first`: it must also begin with
-        the key that encrypts now."""
+        """Returns why the key file does not provide the master keys in use, or "" if it does. With `must_be_first`, it
+        must also begin with the key that encrypts now."""
         running = self._ring.master
         if self._file is None or running is None:
             return ""

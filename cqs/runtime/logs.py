@@ -1,4 +1,4 @@
-"""The server's log: one line per event, on standard output.
+"""Sets up the server's log: one line per event, on standard output.
 
     {"ts":"2026-01-31T12:00:00.000Z","level":"info","event":"queue_created","queue":"orders"}
 

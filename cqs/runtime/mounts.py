@@ -1,4 +1,5 @@
-"""What is served beside the API, by path prefix: metrics, the console, and the certificate of topics."""
+"""Builds the web applications that are served beside the API, by path prefix: metrics, the console, and the certificate
+of topics."""
 
 from __future__ import annotations
 
@@ -34,8 +35,8 @@ async def build_mounts(
     troubles: Callable[[], Sequence[str]] = tuple,
     admission: Admission | None = None,
 ) -> Mounts:
-    """Builds the applications that the settings enable. `secret` is the store's; `troubles`: what the server does
-    without, as sentences."""
+    """Builds the applications that the settings enable. `secret` is the store's; `troubles` returns the server's
+    current problems, as sentences."""
     mounts = build_metrics_mounts(engine, config)
     mounts |= build_certificate_apps(engine.signing_keys, engine.tuning.certificate_base_url)
     if console_listeners:

@@ -1,4 +1,4 @@
-"""The process's limit on open files. Each connection uses one."""
+"""Raises the process's limit on open files, and fits the number of connections to it, since each uses one file."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ from cqs.util import system
 from cqs.util.plural import counted
 
 FILES_MIN = 64
-"""With fewer, a server fails somewhere: at its database, its writer process or its first connection."""
+"""The fewest open files that a server needs. With fewer, a server fails somewhere: at its database, its writer process
+or its first connection."""
 FILES_RESERVED = 100
 """Open files other than client connections: the database, logs, Redis, Cassandra."""
 FILES_OF_A_BURST = 1_000
-"""More than the sockets that are accepted beyond the limit on connections, and not closed yet."""
+"""An upper bound on the sockets that are accepted beyond the limit on connections, and not closed yet."""
 _log = structlog.get_logger("cqs.open_files")
 
 

@@ -29,9 +29,10 @@ from cqs.util.failures import Failures
 
 CHECK_S = 2.0
 CLOCK_SKEW_MS_MAX = 2_000
-"""More than delayed heartbeats can explain."""
+"""The difference between nodes' clocks above which it is reported. It is more than delayed heartbeats can explain."""
 SHED_CHECKS = 3
-"""So many checks in a row outlast the time in which all nodes notice that a Redis server has failed, or is back."""
+"""How many checks in a row must fail before clients are sent to other nodes. They outlast the time in which all nodes
+notice that a Redis server has failed, or is back."""
 _SHEDDING = "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server."
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
 _log = structlog.get_logger("cqs.readiness")
@@ -43,7 +44,7 @@ class Degradation(NamedTuple):
     kind: str
     text: str
     subject: str
-    """All that a stranger is told of it, so it contains no name."""
+    """The affected part, such as "store". An unauthenticated caller is told only this, so it contains no name."""
 
 
 def make_degradation(subject: str, text: str, name: str = "") -> Degradation:
@@ -69,11 +70,12 @@ class Readiness:
         self._journal = journal
         self._expiry = expiry
         self.fatal = ""
+        """Why the server can't serve at all, or "" if it can."""
         self._shed_checks = 0
         self.failures = Failures()
-        """Of the background work that is reported."""
+        """The failures of background work, which are reported if they last."""
         self.sources: dict[str, Callable[[], str]] = {}
-        """By subject, further functions that return a trouble, or ""."""
+        """Further checks, by subject. Each returns a problem as a sentence, or ""."""
         self._troubles: dict[str, Degradation] = {}
         self._first_texts: dict[str, str] = {}
 

@@ -1,4 +1,5 @@
-"""A private Redis server: a child process on a unix socket in its own folder, without persistence.
+"""Runs a private Redis server for `--redis spawn`: a child process on a unix socket in its own folder, without
+persistence.
 
 It ends with this process, even if that is killed. It holds only a cache, so nothing is lost with it. If it dies by
 itself (out of memory, say), `restart_if_dead` starts another one. Otherwise its queues would be served from the store
@@ -79,7 +80,7 @@ class PrivateRedis:
             )
 
     def watched(self) -> PrivateRedis:
-        """Returns itself, with a task in the running event loop that looks after it until it is stopped."""
+        """Starts a task that restarts the server whenever it dies, until `stop`. Returns this object."""
         self._watch = asyncio.create_task(self._watch_process())
         return self
 

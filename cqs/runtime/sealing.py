@@ -1,4 +1,5 @@
-"""Switches the encryption of messages on, at a server's start or at the beginning of its term."""
+"""Sets up sealing, the encryption of stored messages, when a server starts or becomes the active one of a pair.
+Messages are encrypted with data keys, which the store holds encrypted with the master key."""
 
 from __future__ import annotations
 

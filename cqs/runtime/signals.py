@@ -1,4 +1,4 @@
-"""The signals that shut a server process down."""
+"""Handles the signals that stop a server process or make it reload its files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The sockets that a server listens on, opened before everything else.
+"""Opens the sockets that a server listens on, as the first step of its start, and derives its URLs.
 
 Without authentication, anybody who reaches the port could purge every queue. So such a server listens beyond loopback
 only if told to explicitly (`--open-to-network`).
@@ -28,9 +28,9 @@ class _NoSuchAddress(CannotStart):
 def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[socket.socket]:
     """Opens one socket for each address of the host; port 0 becomes a free port, the same for all. Early connections
     wait in the backlog, and no second server can take the port meanwhile. An address that this machine lacks is left
-    out if it has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked`:
-    requests are authenticated. Raises ConfigError for an unknown host, or one open to the network without permission;
-    CannotStart if the port is in use, or if the machine has none of the addresses."""
+    out if it has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked` says
+    that requests are authenticated. Raises ConfigError for an unknown host, or one open to the network without
+    permission; CannotStart if the port is in use, or if the machine has none of the addresses."""
     addresses = resolve_addresses(listening, is_checked=is_checked)
     sockets: list[socket.socket] = []
     absent: list[_NoSuchAddress] = []

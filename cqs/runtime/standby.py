@@ -1,4 +1,5 @@
-"""What a server of a pair does while it is not active: it joins the election, and rehearses the takeover.
+"""Runs a server of a pair while it stands by. It joins the election, which chooses the active server, and rehearses the
+takeover. The time for which a server is active is called a term.
 
 A rehearsal does what the beginning of a term does, on new connections, and changes nothing. So whatever would keep the
 server from taking over at night shows while the active one still serves.
@@ -30,21 +31,22 @@ from cqs.store.interface import PairServer
 from cqs.util.tasks import report_failure
 
 REHEARSE_S, RETRY_S = 15.0, 1.0
-"""Between two rehearsals, and after one that has failed."""
+"""The pause between two rehearsals, and after one that has failed."""
 PAUSE_FACTOR = 10
-"""A pause is at least so many times as long as a rehearsal that has worked."""
+"""The least ratio of a pause to the duration of the successful rehearsal before it."""
 REHEARSAL_S_MAX = 10.0
 _SLOW = (
     f"A rehearsal takes over {REHEARSAL_S_MAX:.0f} s. Either this server or the database is overloaded, or the tables "
     "need a vacuum."
 )
 _MODES: list[str] = list(Mode)
-"""From the most open to the strictest."""
+"""The modes of `auth`, from the most open to the strictest."""
 _log = structlog.get_logger("cqs.server")
 
 
 async def join(loaded: Loaded[Config], backend: Backend, election: Election, port: int, peer_key: bytes) -> None:
-    """Opens the election, unless a setting is wrong. Raises ConfigError, CannotStart, StoreUnavailable."""
+    """Checks this server's settings, joins the election, and compares the settings with the other servers'. Raises
+    ConfigError, CannotStart, StoreUnavailable."""
     config = loaded.config
     if (journal := wiring.build_journal(config, SystemClock())) is not None:
         # Also ends the gap that a kill has left, which would void every audit until this server is next active.
@@ -76,7 +78,8 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
 
 
 async def wait_for_term(config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str]) -> None:
-    """Rehearses until the election is won. `find_trouble`: what else the other servers should know."""
+    """Rehearses until the election is won. `find_trouble` returns any further problem to report to the other
+    servers."""
     rehearsing = asyncio.create_task(_keep_rehearsing(config, backend, election, find_trouble))
     try:
         await election.win()
@@ -122,7 +125,7 @@ async def _keep_rehearsing(
 
 
 async def _rehearse(config: Config, backend: Backend) -> list[str]:
-    """Rehearses the takeover once. Raises what would stop a takeover, and returns what the term would do without."""
+    """Rehearses the takeover once. Raises an error that would stop a takeover, and returns the lesser problems."""
     await _rehearse_parts(config)
     await asyncio.to_thread(wiring.check_journal, config)
     stored = await backend.rehearse_term()

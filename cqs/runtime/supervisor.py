@@ -1,4 +1,4 @@
-"""Several server processes on one port (`cqs serve --workers N`), and the parent that supervises them.
+"""Runs several server processes on one port (`cqs serve --workers N`), under a parent that supervises them.
 
     parent    opens the sockets, never accepts ─ fork ─► worker 1 … N    all accept from the same sockets
               SIGTERM, Ctrl-C ─► to all of them, then waits               SIGUSR1 to the parent: "I serve"
@@ -37,8 +37,8 @@ from cqs.util.scratch import Scratch
 @dataclass(frozen=True, slots=True)
 class Worker:
     """Holds what a worker process knows about itself. `number` counts from 1. `folder` is shared by all workers and
-    exists as long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid. `is_first`: no
-    other has served yet."""
+    exists as long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid. `is_first` says
+    that no other worker has served yet."""
 
     number: int
     folder: Path
@@ -65,9 +65,9 @@ class Worker:
 
 BACKOFF_S_MIN, BACKOFF_S_MAX = 0.1, 10.0
 HEALTHY_S = 10.0
-"""A worker that lived this long did not fail at startup."""
+"""How long a worker must have lived for its exit not to count as a failed start."""
 GRACE_S = 10.0
-"""Added to the time that a worker has for its requests before it is killed."""
+"""How long a stopping worker gets, beyond the time for its requests, before it is killed."""
 TICK_S = 1.0
 _log = structlog.get_logger("cqs.workers")
 
@@ -92,12 +92,12 @@ class _Slot:
         self.pid = 0
         self.began_s = 0.0
         self.due_s: float | None = None
-        """When the next one starts; None while one runs."""
+        """When the slot's next process starts, or None while one runs."""
         self.backoff_s = BACKOFF_S_MIN
         self.ready: int | None = None
 
     def back_off(self, now_s: float) -> float:
-        """Schedules the next one after a failure; returns after how long."""
+        """Schedules the slot's next process after a failure, and returns the delay in seconds."""
         backoff_s, self.backoff_s = self.backoff_s, min(self.backoff_s * 2, BACKOFF_S_MAX)
         self.due_s = now_s + backoff_s
         return backoff_s

@@ -1,6 +1,6 @@
-"""The listener's TLS context.
+"""Provides the TLS context with which the server accepts HTTPS connections.
 
-Its certificate is reloaded on SIGHUP, and when its mounted Secret is renewed, without interrupting connections.
+Its certificate is reloaded on SIGHUP, and when Kubernetes renews its mounted Secret, without interrupting connections.
 
     new connection ─► hello ─► the callback sets the current context ─► handshake with its certificate
     reload         ─► a new context from the files becomes the current one, or (bad files) the old one stays
@@ -45,7 +45,7 @@ class Certificate:
         self._mounted = MountedFiles(cert, key)
         self._load()
         self.context = self._read()
-        """For the listener."""
+        """The context for the listening socket. Each handshake switches from it to the current certificate."""
         self.context.sni_callback = self._choose
         self.trouble = ""
         """Why the last reload failed, as a sentence, or "" if it did not."""
@@ -69,7 +69,8 @@ class Certificate:
             _log.info("certificate_reloaded")
 
     def reload_if_renewed(self) -> None:
-        """Takes up what a mounted Secret has got since the last call, unless that is unusable or has expired."""
+        """Reloads the files if their mounted Secret was renewed since the last call, unless they are unusable or have
+        expired."""
         if self._mounted.poll():
             self.try_reload()
 
@@ -91,7 +92,7 @@ class Certificate:
         self.fingerprint = hashlib.sha256(first).digest() if first else b""
         """SHA-256 of the certificate that new connections get."""
         self.expires_s = expires_s
-        """Its end, in Unix time."""
+        """When that certificate expires, in Unix time."""
 
     def _choose(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         """Gives the connection the current certificate. It is called at each handshake, whether or not the client names

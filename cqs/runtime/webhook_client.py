@@ -32,13 +32,14 @@ from cqs.util.allowed_hosts import AllowedHosts
 LOOKUPS_MAX = 32
 RESPONSE_BYTES_MAX = 32 << 10
 IDLE_S_MAX = 2.0
-"""Below the usual five seconds of receivers, so that a connection is not closed just as it is used again."""
+"""How long an idle connection is kept. It is below the usual five seconds of receivers, so that a connection is not
+closed just as it is used again."""
 LINGER_S, LINGER_BYTES_PER_S = 0.25, 100_000
 """After the status line a call lasts at most this long, plus the time to write its request at this rate: a receiver may
 answer before it reads."""
 LookUp = Callable[..., Sequence[Any]]
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] {1,8}(101|[2-9][0-9]{2})[^0-9]")
-"""Of a final response; interim ones, such as `100 Continue`, are passed over."""
+"""Matches the status line of a final response. Interim ones, such as `100 Continue`, are passed over."""
 _STATUS_LINE_BYTES_MAX = 20
 _current_call: ContextVar[_Call] = ContextVar("webhook_call")
 
@@ -58,9 +59,9 @@ class WebhookClient:
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
 
     async def post(self, url: str, headers: Mapping[str, str], body: bytes) -> int:
-        """Posts the body and returns the response's status, or raises NoAnswer, as a `cqs.service.webhooks.sender.Post`
-        does. If a kept connection ends without a status, the receiver may have been closing it after its previous
-        answer, so the request is repeated on a new one."""
+        """Posts the body and returns the response's status, or raises NoAnswer. If a kept connection ends without a
+        status, the receiver may have been closing it after its previous answer, so the request is repeated on a new
+        one."""
         try:
             target = URL(url, encoded=True)
             if not self._allowed.allows_host(target.raw_host or ""):
@@ -185,6 +186,7 @@ class _Call(asyncio.Protocol):
         return not self._transport.is_closing()
 
     def attach(self, transport: asyncio.Transport) -> None:
+        """Puts this call between the transport and aiohttp's protocol, in place of the previous call."""
         previous = transport.get_protocol()
         self.is_on_used_connection = isinstance(previous, _Call)
         self._inner = previous._inner if isinstance(previous, _Call) else cast(asyncio.Protocol, previous)

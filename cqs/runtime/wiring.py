@@ -146,8 +146,9 @@ def check_journal(config: Config) -> None:
 
 
 async def open_journal(journal: Journal | None, config: Config, clock: Clock, rng: random.Random) -> None:
-    """Opens the journal. If it is off, marks an existing journal in the folder as unended for its readers; not if this
-    server is in memory, since the folder is then another server's. Raises CannotStart."""
+    """Opens the journal. If it is off, marks a gap in any journal that the folder has, so that its readers know that
+    events are missing. It marks none if this server is in memory, since the folder is then another server's. Raises
+    CannotStart."""
     if journal is not None:
         await journal.open()
         return
@@ -406,6 +407,7 @@ def build_dispatcher(
 
 
 def watch_http(engine: Engine, http: HttpServer) -> None:
+    """Adds the metrics of the HTTP server's connections and memory."""
     engine.metrics.watch(CONNECTIONS, lambda: len(http.connections))
     engine.metrics.watch(REQUEST_BYTES, lambda: http.budget.held)
     engine.metrics.watch(CROWDED_OUT, lambda: http.budget.shed_count)
