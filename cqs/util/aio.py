@@ -1,7 +1,7 @@
-"""asyncio helpers: a timeout and an early end that need no task, and bounded concurrency.
+"""Provides asyncio helpers for timeouts, early cancellation and bounded concurrency, which also work outside a task.
 
-`asyncio.timeout` needs a task, which a request is not on Python 3.11 (`cqs.util.eager`). There, `asyncio.wait_for`
-loses a cancellation that comes together with the result, so that a cancelled loop goes on.
+`asyncio.timeout` needs a current task, and on Python 3.11 a request runs without one (`cqs.util.eager`). There,
+`asyncio.wait_for` loses a cancellation that comes together with the result, so that a cancelled loop goes on.
 """
 
 from __future__ import annotations
@@ -89,8 +89,8 @@ async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]], at_once:
 async def run_independently(
     calls: Sequence[Callable[[], Awaitable[object]]], at_once: int, is_late: Callable[[], bool]
 ) -> None:
-    """Runs the calls in portions of `at_once`, until `is_late`. One that the store fails (StoreUnavailable,
-    OutcomeUnknown) stops no others."""
+    """Runs the calls in portions of `at_once`, until `is_late`. A call that raises StoreUnavailable or OutcomeUnknown
+    does not stop the others, and its error is dropped."""
     for start in range(0, len(calls), at_once):
         await asyncio.gather(*[_ignore_store_errors(call) for call in calls[start : start + at_once]])
         if is_late():

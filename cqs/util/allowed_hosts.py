@@ -1,4 +1,5 @@
-"""Which hosts a server may call for its users. Pure.
+"""Decides which hosts a server may call for its users, as for webhooks, by the operator's allowlist. It does no I/O.
+Both the URL's host and each IP address that it resolves to must pass:
 
     the URL's host     a listed name, or an address that passes the next row
     each address       in a listed network; or public, if it was found by a listed name or `*` is listed
@@ -15,18 +16,19 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from cqs.util.net import Network
 
 LOCALHOST = "localhost"
-"""As an entry, it also lists the loopback networks."""
+"""The entry that allows both this name and the loopback networks."""
 _LOOPBACK = (ip_network("127.0.0.0/8"), ip_network("::1"))
 _NAT64 = ip_network("64:ff9b::/96")
 _NAME = re.compile(r"([a-z0-9_-]{1,63}\.)*(?!0x|[0-9]+\Z)[a-z0-9_-]{1,63}")
-"""Resolvers take a name whose last label is a number for an address."""
+"""Matches a host name. Its last label may not be a number, since resolvers would read the name as an IP address."""
 
 
 class AllowedHosts:
     """Checks hosts, and the addresses that they resolve to, against the operator's allowlist."""
 
     def __init__(self, entries: Iterable[str] = ()) -> None:
-        """An entry is a name, `*.domain`, `*`, an address or a network. Raises ValueError for anything else."""
+        """Parses the allowlist. An entry is a name, `*.domain`, `*`, an address or a network. Raises ValueError for
+        anything else."""
         self._names: set[str] = set()
         self._networks: list[Network] = []
         for entry in map(str.lower, entries):

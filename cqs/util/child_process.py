@@ -1,10 +1,11 @@
-"""A child process of the server, for work that must not hold the interpreter lock of the event loop.
+"""Runs a child process of the server, for work that must not hold the interpreter lock of the event loop. The two
+exchange frames, which are byte strings prefixed with their length.
 
     event loop  ── frames ──►  python -m MODULE SOCKET ARGUMENT …
                 ◄─ frames ──
 
-It lives as long as this end of the socket is open. When the server is gone, for whatever reason, the child reads EOF,
-finishes its work and exits. The server handles signals to the process group; the child starts and stays with them
+The child lives as long as this end of the socket is open. When the server is gone, for whatever reason, the child reads
+EOF, finishes its work and exits. The server handles signals to the process group; the child starts and stays with them
 blocked.
 """
 
@@ -53,8 +54,8 @@ class Child:
         drained: Callable[[], None] = lambda: None,
         pass_fds: Sequence[int] = (),
     ) -> None:
-        """Starts it. `on_frame` is called with the data of each received frame; `ended` once with the exit code, unless
-        it was closed; `drained` when a frame that had to wait has been written completely. Raises OSError."""
+        """Starts the child. `on_frame` is called with the data of each received frame; `ended` once with the exit code,
+        unless it was closed; `drained` when a frame that had to wait has been written completely. Raises OSError."""
         self._on_frame = on_frame
         self._ended = ended
         self._drained = drained
@@ -121,11 +122,11 @@ class Child:
             await asyncio.to_thread(self._process.wait, wait_s_max)
 
     def hurry(self) -> None:
-        """Restores its priority, if allowed: at the lowest it hardly runs on a busy machine."""
+        """Restores the child's priority, if allowed: at the lowest it hardly runs on a busy machine."""
         system.restore_priority(self.pid)
 
     def kill(self) -> None:
-        """Kills it; `ended` is called soon after."""
+        """Kills the child; `ended` is called soon after."""
         self._process.kill()
 
     def _send_more(self) -> None:

@@ -1,4 +1,4 @@
-"""Joins the calls of one event loop iteration into one, where ten items cost little more than one.
+"""Joins the calls of one event loop iteration into one batch, for work in which ten items cost little more than one.
 
     call a ── waits for the iteration's end ──► run([a, b, c]) ──┬──► a
     call b ── joins a ───────────────────────────────────────────┼──► b
@@ -34,7 +34,7 @@ class Coalescer:
         self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]], size: int = 0
     ) -> tuple[Result, int]:
         """Runs the items in a batch with those of concurrent calls. Returns the batch's result, and the index at which
-        these items begin in it. The `run` of any call with this key may be used. Raises what it raises. A run is
+        these items begin in it. The `run` of any call with this key may be used. Raises what `run` raises. A run is
         cancelled only when all its calls are. `size` is the bytes of the items; calls are joined up to BYTES_MAX."""
         group, loop = self._open.get(key), asyncio.get_running_loop()
         if group is not None and len(group.items) + len(items) <= self._items_max and group.size + size <= BYTES_MAX:

@@ -1,4 +1,5 @@
-"""libpq's connection strings of the form `host=db1 password='a b'`, for the settings, the store and the audit."""
+"""Parses and redacts PostgreSQL (libpq) connection strings of the form `host=db1 password='a b'`, for the settings, the
+store and the audit."""
 
 from __future__ import annotations
 

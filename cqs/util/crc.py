@@ -1,4 +1,5 @@
-"""CRC-32, as zlib computes it: by ISA-L, in a quarter of the time, where that exists for the processor."""
+"""Provides zlib's CRC-32. It uses the library ISA-L, which is four times as fast, where that exists for the
+processor."""
 
 from __future__ import annotations
 

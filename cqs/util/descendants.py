@@ -3,7 +3,7 @@
 A process group would be simpler, but a program that leaves its group no longer gets Ctrl-C or its terminal's input.
 
 Resource trackers, as of `multiprocessing` and joblib, are never killed. They remove the shared memory, semaphores and
-folders of the processes that were, and then exit.
+folders of the killed processes, and then exit.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 MARK_VARIABLE = "_CQS_WORKER"
+"""The environment variable that descendants inherit, and by whose value, the mark, an orphan is recognized."""
 _ROUNDS_MAX = 10
-"""Of killing, for processes that start others meanwhile."""
+"""The most rounds of killing. Several are needed if processes start others meanwhile."""
 _TRACKER = b".resource_tracker import main"
-"""In the command line of one."""
+"""The text that identifies a resource tracker's command line."""
 _HAS_PROC = sys.platform == "linux"
 
 
@@ -31,7 +32,7 @@ class Process(NamedTuple):
     parent: int
     state: str
     started: str
-    """Tells it from a later one with the same id."""
+    """Its start time, which tells it from a later process with the same id."""
 
 
 class Descendants:
@@ -45,6 +46,7 @@ class Descendants:
         self._known: set[tuple[int, str]] = set()
 
     def add(self, pid: int) -> None:
+        """Counts this process as a descendant, whoever its parent is."""
         self._known.update((pid, one.started) for one in read_processes(pid).values())
 
     def look(self) -> None:

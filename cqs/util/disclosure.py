@@ -1,4 +1,4 @@
-"""Who may read the details of a server's problems without a login, and what everybody else reads.
+"""Decides who may read the details of a server's problems without a login, and redacts them for everybody else.
 
 Details name hosts, roles, tables and paths, and quote other programs. No filter could find all of those, so a stranger
 gets only fixed sentences.
@@ -15,7 +15,7 @@ from cqs.util.net import parse_address
 SEE_LOG = "The server's log has the details."
 UNAVAILABLE = f"This server can't serve now. {SEE_LOG}"
 ELSEWHERE = "elsewhere"
-"""In place of the active server's name, for which `cqs drain` waits."""
+"""The word that replaces the active server's name. `cqs drain` waits until an active server is named."""
 _ACTIVE = "This server stands by. The active server is "
 _PUBLIC_OPENINGS = (
     "stopping",
@@ -66,7 +66,7 @@ def has_token(request: HttpRequest, token: str) -> bool:
 
 def is_local(peer: str, headers: Iterable[tuple[bytes, bytes]], own_address: str = "") -> bool:
     """Returns whether a request came from loopback or `own_address`, through no proxy that identifies itself, and to a
-    name of this machine. The last keeps out a web page whose name was pointed here."""
+    name of this machine. The check of the name prevents DNS rebinding."""
     head = {name.lower(): value for name, value in headers}
     if any(name in _FORWARDED or name.startswith(b"x-forwarded-") for name in head):
         return False

@@ -1,4 +1,4 @@
-"""Tells background work that keeps failing from work that failed once, for /ready."""
+"""Detects background work that keeps failing, so that /ready can report it and ignore single failures."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 FAILURES_MIN, LASTING_S = 3, 20.0
-"""Work keeps failing when it has failed so often in a row, and over so long."""
+"""The failures in a row, and the time that they must span, before work is reported."""
 RETRY_S = 60.0
-"""Most work that has not failed again within this time is done, or no longer needed."""
+"""How long a failure is remembered by default. Most work that has not failed again within this time is done, or no
+longer needed."""
 SUBJECTS_MAX = 1_000
-"""For each kind of work. Further ones are not followed until some of these end, which report the same kind."""
+"""The most failing subjects that are tracked for each kind of work. More would add nothing, since only the kind is
+reported."""
 
 
 @dataclass(slots=True)
@@ -20,7 +22,8 @@ class _Streak:
     count: int = 0
     ends_s: float = 0.0
     reason: str = ""
-    """Set once the work keeps failing, and then kept, so that an alert stays the same one."""
+    """The reported reason. It is set once the work keeps failing, and then kept, so that an alert stays the same
+    one."""
 
 
 class Failures:

@@ -1,4 +1,5 @@
-"""A weighted semaphore that is shared fairly among keys, and sheds waiters when a burst turns into overload.
+"""Provides a weighted semaphore that is shared fairly among keys, such as queues. When a burst turns into overload, it
+sheds waiters, which means that they get the error Overloaded.
 
     acquire ─► fits, and nobody of its key waits? ─► held ─► resize … ─► release
                 └ no: waits in its key's line ─┬────► held
@@ -24,8 +25,9 @@ from cqs.errors import Overloaded
 TICK_S = 0.1
 WAIT_S = 1.0
 SHEDS_PER_TICK = 40
-"""A refused client calls again, and a refusal costs half as much as a send. Without this limit, thousands of clients
-would keep the process busy with refusals; a client that waits costs nothing."""
+"""Limits how many waiters are shed in one tick. A refused client calls again, and a refusal costs half as much as a
+send. Without this limit, thousands of clients would keep the process busy with refusals; a client that waits costs
+nothing."""
 
 
 class _Waiter(NamedTuple):

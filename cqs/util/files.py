@@ -1,4 +1,4 @@
-"""Exclusive locks on files and directories, durable creation of directories, and their owners.
+"""Locks files and directories, creates directories durably, and corrects the owners of files.
 
 An fsynced file survives a power failure only if the directory entries that lead to it were fsynced too.
 """
@@ -32,7 +32,8 @@ def lock(fd: int) -> bool:
 
 @contextmanager
 def held(folder: Path) -> Iterator[None]:
-    """Holds the folder's lock, once nobody else does; not even this process, elsewhere. Raises OSError."""
+    """Waits for the folder's lock, and holds it within the block. It also excludes other holders in this process.
+    Raises OSError."""
     fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         wait_for_lock(fd)

@@ -1,4 +1,4 @@
-"""The doctor's findings: what is wrong, and what to do about it."""
+"""Defines and formats the findings of `cqs doctor`, which say what is wrong and what to do about it."""
 
 from __future__ import annotations
 
@@ -68,9 +68,9 @@ def is_well(findings: Sequence[Finding]) -> bool:
 
 
 AHEAD_MS_MAX = 1_000
-"""A larger difference is a warning."""
+"""The difference between two clocks above which the doctor warns."""
 AHEAD_MS_WRONG = 10_000
-"""A larger difference makes messages visible or expired at the wrong time."""
+"""The difference between two clocks that is an error, since it makes messages visible or expired at the wrong time."""
 
 
 def check_clock(part: str, ahead_ms: float) -> Iterator[Finding]:

@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from importlib import import_module
 
 _lock = threading.Lock()
-"""Two threads that import a package with cycles at once can each get a module that is half initialized."""
+"""Serializes imports. Two threads that import a package with cycles at once can each get a module that is half
+initialized."""
 
 
 def import_all(*modules: str) -> None:
@@ -24,8 +25,8 @@ def import_all(*modules: str) -> None:
 def importing_server() -> Iterator[None]:
     """Speeds up the imports within the block, in a process that will be a server.
 
-    The garbage collector is off meanwhile, and never scans what they leave. structlog does not find rich, which it
-    would load to draw tracebacks that a server's log leaves out.
+    The garbage collector is off meanwhile, and never scans the objects that the imports create. The package rich is
+    hidden from structlog, which would load it to draw tracebacks that a server's log leaves out.
     """
     is_rich_hidden = "rich" not in sys.modules
     if is_rich_hidden:

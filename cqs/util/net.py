@@ -1,4 +1,4 @@
-"""Network addresses: the HOST[:PORT] lists that commands take, and the client's address behind trusted proxies.
+"""Parses the HOST[:PORT] lists that commands take, and finds a client's IP address behind trusted proxies.
 
 Each proxy appends the address that called it. Only what a trusted proxy appended proves anything:
 
@@ -52,7 +52,8 @@ Address = IPv4Address | IPv6Address
 Network = IPv4Network | IPv6Network
 HOPS_MAX = 32
 _WITH_PORT = re.compile(r"\s*(?:\[([^][]*)\](?::[0-9]+)?|([^][:]*):[0-9]+)\s*")
-"""As some load balancers append: 192.0.2.7:4711, [2001:db8::7]:4711, [2001:db8::7]."""
+"""Matches an address with a port or brackets, as some load balancers append it: 192.0.2.7:4711, [2001:db8::7]:4711,
+[2001:db8::7]."""
 
 
 def parse_address(text: str) -> Address | None:
@@ -66,7 +67,7 @@ def parse_address(text: str) -> Address | None:
 
 
 def is_trusted(address: Address | None, proxies: Sequence[Network]) -> bool:
-    """Returns whether it is a trusted proxy's."""
+    """Returns whether the address belongs to a trusted proxy."""
     return address is not None and any(address in network for network in proxies)
 
 

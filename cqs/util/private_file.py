@@ -1,4 +1,4 @@
-"""Files with secrets: checking who may read them, and creating or replacing them."""
+"""Creates and replaces files that hold secrets, and checks who may read them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cqs.util.files import lock, sync
 
 
 def is_private(status: os.stat_result) -> bool:
-    """Returns whether only its owner can access it, or it belongs to root and a group may read it, which is how
+    """Returns whether only its owner can access the file, or it belongs to root and a group may read it, which is how
     Kubernetes and systemd pass secrets to a server that does not run as root (PostgreSQL's rule for keys)."""
     shared = status.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
     return not shared or (status.st_uid == 0 and shared == stat.S_IRGRP)
@@ -41,8 +41,8 @@ def make_private_file(path: Path, content: bytes) -> None:
 @contextmanager
 def replacing(path: Path) -> Iterator[BinaryIO]:
     """Yields the new file NAME.partial, which only its owner can read. If the block succeeds, that replaces the path,
-    atomically and durably; otherwise it is removed. One that a killed process left is removed first. Raises OSError,
-    and CqsError if another process is replacing the path."""
+    atomically and durably; otherwise it is removed. A partial file that a killed process left is removed first. Raises
+    OSError, and CqsError if another process is replacing the path."""
     partial = path.with_name(f"{path.name}.partial")
     with suppress(FileNotFoundError), open(partial, "r+b") as left:
         _hold(left, partial)

@@ -1,4 +1,5 @@
-"""The addresses of the hosts that a server depends on: its databases, its caches and the other server of a pair.
+"""Resolves the names of the hosts that a server depends on, in a way that survives an outage of DNS. These hosts are
+its databases, its caches and the other server of a pair.
 
 Each new connection has its host's name looked up, so a host that has moved is followed. But only the first look-up of a
 name is awaited to its end. A later one gets PROMPT_S, and then goes on in the background while the last answer is used.
@@ -28,7 +29,7 @@ from cqs.util.net import parse_address
 PROMPT_S, FIRST_S = 0.25, 60.0
 REFRESH_S = 15.0
 IN_USE_S = 60.0
-"""For so long after its last use, a name is refreshed and reported."""
+"""How long after its last use a name is refreshed and reported."""
 NAMES_MAX = 1_000
 NO_SUCH_HOST = "there is no such host"
 _DENIALS = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
@@ -53,7 +54,7 @@ class _Name:
     is_kept: bool = False
     addresses: tuple[str, ...] = ()
     failure: str = ""
-    """Of the last look-up that has ended."""
+    """Why the last finished look-up failed, or "" if it did not."""
 
 
 class Resolver:
@@ -171,7 +172,7 @@ def _ask_system(host: str) -> tuple[str, ...]:
 
 
 RESOLVER = Resolver(SystemClock())
-"""The one of this process."""
+"""The resolver that the whole process shares."""
 
 
 async def connect_first(

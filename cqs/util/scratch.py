@@ -1,5 +1,5 @@
-"""Temporary directories that do not leak: a killed process can't remove its own, so the next process that creates one
-does.
+"""Creates temporary directories that do not leak. A killed process can't remove its directory, so the next process that
+creates one removes the leftovers.
 
 The owner, and every process forked from it, holds a lock on the directory. An unlocked directory is a leftover.
 (systemd-tmpfiles skips locked directories too.)
@@ -18,7 +18,7 @@ from cqs.util import system
 from cqs.util.files import lock
 
 _NAME_BYTES_MAX = len("/redis.sock")
-"""Of a socket's name in such a folder."""
+"""The room that a folder's path must leave for the name of a Unix socket."""
 
 
 class Scratch:

@@ -8,7 +8,8 @@ import unicodedata
 from functools import lru_cache
 
 _NESTING_MAX = 3
-"""JSON in a string of JSON is common: SNS and EventBridge wrap what they deliver."""
+"""How many levels of JSON escapes are decoded. JSON in a string of JSON is common: SNS and EventBridge wrap what they
+deliver."""
 _LITERAL_BACKSLASH = re.compile(r"\\(?![/bfnrt]|u[0-9a-fA-F]{4})")
 _LONG_RUN_OF_MARKS = re.compile(r"([^\w\x00-\x7f]{30})")
 

@@ -1,5 +1,5 @@
-"""Everything that differs between POSIX systems. Each function uses Linux's call where it exists, and otherwise what
-macOS offers. No other module of the server may use a call that macOS lacks."""
+"""Wraps the system calls that differ between POSIX systems. Each function uses Linux's call where it exists, and
+otherwise what macOS offers. No other module of the server may use a call that macOS lacks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 SOCKET_PATH_BYTES_MAX = 107 if sys.platform == "linux" else 103
-"""Of the path of a Unix socket."""
+"""The longest path of a Unix socket."""
 
 _POLL_S = 0.05
 _ZEROS_BYTES = 1 << 20

@@ -1,5 +1,6 @@
-"""Work that no request waits for: fills, and deleting expired rows. Tasks are kept until done, so that a stopping
-server can finish them. A failure is logged and not retried here: whoever needs the work starts it again.
+"""Runs background work that no request waits for, such as loading the cache and deleting expired messages. Tasks are
+kept until done, so that a stopping server can finish them. A failure is logged and not retried here: whoever needs the
+work starts it again.
 
 No error of background work ends a node, since the next node would meet it too. A loop over queues catches each queue's
 error, calls `report_failure` and goes on. `keep_running` catches the rest. Work that keeps failing in any of these
@@ -25,6 +26,7 @@ from cqs.util.failures import RETRY_S, Failures
 _log = structlog.get_logger("cqs.background")
 TASKS_MAX = 1_000
 TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
+"""How many tasks of `start_in_turn` may run at once, and how many may be queued."""
 DRAIN_S_MAX = 5.0
 RESTART_S = 1.0
 Loop = Callable[[], Coroutine[object, object, None]]
@@ -35,7 +37,7 @@ _running: ContextVar[tuple[Failures, str] | None] = ContextVar("background work"
 def report_failure(error: Exception, queue: str | int = "", *, retry_s: float = RETRY_S) -> str:
     """Records a failure of the current background work, and returns a reason that may be logged. An error that is no
     CqsError is logged here, with where it was raised but without its text, which may hold a body. `queue` is a name or
-    a storage id. `retry_s`: the work is tried again within this time."""
+    a storage id. `retry_s` is the time within which the work is tried again."""
     if not isinstance(error, CqsError):
         _log.error("unexpected_error", queue=queue, exc_info=error)
     return _record(error, queue, retry_s)

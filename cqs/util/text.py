@@ -54,7 +54,7 @@ def read_lines(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
 
 
 def _decode(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
-    """Yields the text in pieces, up to the first byte that is none."""
+    """Yields the text in pieces, up to the first byte that can't be decoded."""
     read = getattr(source, "read1", source.read)  # returns what a pipe has, without waiting for more
     chunk: bytes = read(_CHUNK_BYTES)
     while 0 < len(chunk) < _HEAD_BYTES and not chunk.endswith(b"\n") and (more := read(_CHUNK_BYTES)):

@@ -1,4 +1,5 @@
-"""Token buckets by key: a steady rate, with bursts after pauses. Pure; time is a parameter.
+"""Limits rates with a token bucket for each key, which allows a steady rate and a burst after a pause. The caller
+passes the time in.
 
     tokens  burst ┤●●●      ●●            full again at `full_ms`, the only state of a bucket:
                   │   ●●  ●●  ●           tokens = burst - (full_ms - now) / period
