@@ -1,1 +1,1 @@
-"""Who changed which queue, topic, subscription, user or key: how changes are noted, and the log that keeps them."""
+"""Keeps the change log, which records who changed which queue, topic, subscription, user or key."""

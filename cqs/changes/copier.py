@@ -1,4 +1,5 @@
-"""Copies a server's files of the change log into the table of its pair, which leaves out the lines that it has.
+"""Copies a server's change log from its files into the PostgreSQL table that both servers of a pair share. The change
+log records who changed which queue, topic or user. The table ignores lines that it already has.
 
 So the table gets the lines that an older version has written, and those that the database did not take at the time.
 """
@@ -20,7 +21,7 @@ COPY_S = 5.0
 NOTE = "copied"
 """The file with the time of the newest line that has been copied."""
 OVERLAP_MS = 60_000
-"""Lines are not quite in the order of their times."""
+"""How far before the newest copied line the next copy begins, since lines are not quite in the order of their times."""
 
 
 class ChangeCopier:

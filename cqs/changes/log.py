@@ -1,6 +1,6 @@
-"""The change log: who changed what, when, from where, and with which result.
+"""Writes and searches the change log, which records who changed what, when, from where, and with which result.
 
-A file of JSON lines in the data directory rather than a table of the store, so that it can be read when the store
+It is a file of JSON lines in the data directory rather than a table of the store, so that it can be read when the store
 can't, be shipped by any log collector, and be kept apart from what it records. A line is written and synced before the
 response is sent. The file is rotated at FILE_BYTES_MAX; FILES_MAX of them are kept, so that disk usage is bounded:
 
@@ -10,7 +10,7 @@ response is sent. The file is rotated at FILE_BYTES_MAX; FILES_MAX of them are k
 Each node of a cluster keeps its own, which its workers share. Without a data directory, the last LINES_MAX lines are
 kept in memory. Every line also goes to the server's log.
 
-The log of a pair is a table of its database, so that there is one. Its servers still write their files, from which
+The two servers of a pair share one log, in a table of their database. They still write their files, from which
 `cqs.changes.copier` adds what the table lacks.
 """
 
@@ -38,11 +38,12 @@ from cqs.util import system
 from cqs.util.files import give_to_owner, held
 
 FOLDER = "console"
-"""In the data directory."""
+"""The name of the log's folder in the data directory."""
 FILE_BYTES_MAX = 8_000_000
 FILES_MAX = 8
 LINES_MAX = 2_000
 TEXT_MAX = 4_000
+"""The length at which a line's target, detail and error are cut."""
 SCAN_MAX = 200_000
 
 _log = structlog.get_logger("cqs.changes")
@@ -70,7 +71,8 @@ class Actor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     address: str = ""
     key_id: str = ""
     via: str = ""
-    """A `Via`; "" in the lines of versions that recorded only the console."""
+    """How the change reached the server, as a `Via`. It is "" in the lines of versions that recorded only the
+    console."""
 
 
 class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
@@ -99,16 +101,16 @@ class ChangeQuery(msgspec.Struct, frozen=True, kw_only=True):
     """Selects lines of the log. A field that has its default matches any line."""
 
     account: str = ""
-    """Only what concerns this account."""
+    """The account whose users or queues a line must concern."""
 
     text: str = ""
     who: str = ""
     action: str = ""
     is_failed_only: bool = False
     skip: int = 0
-    """How many matching lines to skip because they were already shown; this is how a listing continues. Not by time,
-    because lines may share a time and clocks may go back; lines written in the meantime make some lines appear twice,
-    but none is missed."""
+    """How many matching lines to skip because they were already shown; this is how a listing continues. It does not
+    continue by time, because lines may share a time and clocks may go back; lines written in the meantime make some
+    lines appear twice, but none is missed."""
 
     def matches(self, line: ChangeRecord, words: list[str]) -> bool:
         return (
@@ -131,7 +133,8 @@ class ChangeLog:
         log: FilteringBoundLogger | None = None,
         table: ChangeTable | None = None,
     ) -> None:
-        """`log` takes the place of the server's log."""
+        """Creates a log in `directory`, or in memory if that is None. `table` is a pair's shared table, and `log` takes
+        the place of the server's log."""
         self._directory, self._table = directory, table
         self._clock = clock or SystemClock()
         self._log = log or _log

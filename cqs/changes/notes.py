@@ -1,11 +1,12 @@
-"""Carries what was changed from the code that writes it up to the code that knows who asked.
+"""Collects changes for the change log. The code that stores a change describes it with `note`, and the code that knows
+who asked for it gets the description through `collect`.
 
     API, console, command, users file, configuration     `collect`, then one line each in the change log
          │                                                  ▲
          └─► service ─► writes a queue, topic, user or key ─┴─ `note`
 
-Only the writer knows the old value, and whether anything changed at all, so a call that changes nothing leaves no line.
-What the server does on its own, such as scaling a queue, is collected by nobody.
+Only the code that stores a change knows the old value, and whether anything changed at all, so a call that changes
+nothing leaves no line. What the server does on its own, such as scaling a queue, is collected by nobody.
 """
 
 from __future__ import annotations
