@@ -1,4 +1,4 @@
-"""OpenTelemetry traces, which need the extra `otel` and the setting `traces`.
+"""Traces API calls with OpenTelemetry, which needs the extra `otel` and the setting `traces`.
 
     traceparent of the request ──► span of the call ──┬── cache take        a span for each call of a layer
                                         │             └── store append

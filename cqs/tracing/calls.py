@@ -1,4 +1,4 @@
-"""A span for each API call."""
+"""Creates an OpenTelemetry span for each API call."""
 
 from __future__ import annotations
 

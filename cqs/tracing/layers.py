@@ -1,4 +1,5 @@
-"""A span for each call of a layer within a traced API call; background loops create none."""
+"""Creates an OpenTelemetry span for each call to the cache or the store within a traced API call. Background loops
+create none."""
 
 from __future__ import annotations
 

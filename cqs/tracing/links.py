@@ -18,7 +18,7 @@ from cqs.topic import Notification, Published, Topic
 from cqs.tracing.origins import parse_traceparent, parse_xray
 
 FAMILY: ContextVar[Family] = ContextVar("family", default=DEFAULT)
-"""Whose API the current call belongs to."""
+"""The API that the current call belongs to, such as SQS or SNS."""
 _PARENT = "traceparent"
 
 
