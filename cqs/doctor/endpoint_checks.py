@@ -1,4 +1,4 @@
-"""Takes a client's way to the servers, and names what a proxy or a load balancer on that way breaks.
+"""Calls the servers through their URL as a client would, and reports what a proxy or a load balancer in between breaks.
 
 It uses only a queue of its own, and deletes only the messages that it has sent. The queue has the same name each
 time, so that a key which may not delete queues does not pile them up.
@@ -17,7 +17,8 @@ from cqs.util.finding import Finding, error, ok, warning
 
 POLL_S = limits.WAIT_S_MAX
 RETENTION_S = 61
-"""Ends the message of a run that was killed. It is odd, so that CreateQueue refuses another's queue of the name."""
+"""The retention of the doctor's queue, which removes the messages of a run that was killed. The value is unusual, so
+that CreateQueue fails if somebody else's queue has the name."""
 _LARGE_BODY = '"' * 2**20
 """The largest message. JSON escapes each of its characters, which doubles it."""
 _PASS_HOST = "let the proxy pass on the Host header (nginx: `proxy_set_header Host $http_host;`)"

@@ -23,8 +23,8 @@ _QUEUE_ARN = re.compile(r"arn:aws:sqs:(?P<region>[\w-]+):(?P<account>[0-9]{12}):
 
 async def try_start(loaded: Loaded[Config], clock: Clock) -> list[str]:
     """Rehearses a start with these settings. Raises what the start would raise, and returns its warnings. It changes no
-    data. Of the stores it reads only a data directory; any other is assumed to have the queues that the file names
-    without declaring them."""
+    data. It reads the store only if that is in a data directory. Any other store is assumed to have the queues that the
+    file names without declaring them."""
     config = loaded.config
     load_certificate(config.listening)
     sockets.resolve_addresses(config.listening, is_checked=config.security.auth != "open")

@@ -1,5 +1,5 @@
-"""Finds what would keep a server from starting even if the machine and the other servers are in order, by running the
-server's own start in memory, on a copy of the stored queues and users."""
+"""Finds the settings that would keep a server from starting, even if the machine and the other servers are in order. It
+runs the server's own start in memory, on a copy of the stored queues and users."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _probe_archive(url: str) -> Finding | None:
 
 
 def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
-    """Listens there for a moment. If a CQS server does already, passes on what its /ready says."""
+    """Checks the port by listening on it for a moment. If a CQS server does already, passes on what its /ready says."""
     try:
         for opened in sockets.open_sockets(listening, is_checked=is_checked):
             opened.close()
@@ -113,7 +113,8 @@ def _access_keys(config: Config, stored: Identities) -> Finding | None:
 
 
 async def _check_users_file(config: Config, stored: Identities, clock: Clock) -> list[Finding]:
-    """Reports what the file would change, unless no server has stored a user yet; and what would differ even then."""
+    """Reports the edits of the users file that are not in effect yet, unless no user was ever stored. Also reports the
+    differences that applying the file would leave."""
     try:
         with collect() as changes:
             differences = await declared_users.apply(config, identities.copy_accounts(config, stored, clock))
