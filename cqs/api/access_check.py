@@ -1,4 +1,5 @@
-"""CheckAccess: whether a user may perform an action on a queue or topic, and why, by the functions that decide calls.
+"""Serves CheckAccess, which tells whether a user may perform an action on a queue or topic, and why. It asks the same
+functions that authorize real calls.
 
 It judges the main resource only, so a call that names a second queue takes a second question.
 """
@@ -36,6 +37,7 @@ class Resources(NamedTuple):
 
 
 def read_engine(engine: Engine, mode: Mode) -> Resources:
+    """Returns the resources as a running server has them."""
     return Resources(
         mode, engine.tuning.region, engine.coherence.registry_sync.read_current, lambda key: find_topic(engine, key)
     )

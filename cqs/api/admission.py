@@ -1,4 +1,5 @@
-"""Admission control: which calls begin at once, which wait, and which are shed before they have had any effect.
+"""Limits the memory of calls in progress. A call begins at once, waits, or is shed: refused before it has had any
+effect. Each call holds a permit for some bytes of one of two budgets, `calls` or `answers`:
 
 | `admission` in `cqs.action_table` | holds | of | until |
 |---|---|---|---|
@@ -9,9 +10,9 @@
 | (a request to the console that reads messages) | a page, then its size | `answers` | it is written |
 | (a large answer) | its size | `answers` | it is written |
 
-Both are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends delays
-neither another queue, nor the receives or the purge that would relieve its own. Refusing a call that settles
-a message would only have it delivered again.
+Both budgets are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends
+delays neither another queue, nor the receives or the purge that would relieve its own. Deletes and changes of
+visibility are urgent, since refusing them would only have the message delivered again.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ ENTRY_BYTES = 32_000
 ANSWERS_BYTES_MIN = 64_000_000
 PEEK_BYTES = PAGE_BYTES_MAX + READ_AT_ONCE * limits.MESSAGE_SIZE_MAX
 WAITING_SHARE = 0.75
-"""Of the memory for requests. The rest is left to calls in progress, and to queues that have no line."""
+"""The share of the memory for requests that waiting calls may use. The rest is left to calls in progress, and to queues
+for which no call waits."""
 _NAME_LENGTH_MAX = 300
 
 
@@ -54,7 +56,7 @@ class Admission:
         return self.calls.waiting_count + self.answers.waiting_count
 
     def create_permit(self, account: str, action: Action, given: Shape) -> Permit:
-        """Returns the call's permit, which is empty."""
+        """Returns the call's permit, which holds no bytes yet."""
         target = (
             getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
         )
@@ -73,8 +75,9 @@ class Admission:
         return permit
 
     async def wait(self, permit: Permit, size: int, request_bytes: int) -> None:
-        """Waits until the permit has this size, as `Permit.wait` does, but raises Overloaded at once if too many bytes
-        of requests wait. `request_bytes` are those that count towards the memory for requests."""
+        """Waits until the permit holds `size` bytes. Raises Overloaded if the call is shed, which happens at once if
+        too many bytes of requests wait. `request_bytes` is how much of the memory for requests this call holds
+        meanwhile."""
         is_full = self._waiting_bytes + request_bytes > self._waiting_bytes_max
         if request_bytes and is_full and self.calls.has_line(permit.key):
             raise Overloaded

@@ -1,8 +1,8 @@
-"""Decides how long a queue's sends wait for more of them, to share a request to a remote store.
+"""Decides how long a send waits for further sends to its queue, so that they share one request to a remote store.
 
-A request costs the node and the store far more than a message in it, and queues share none. So a node that writes to
-many queues at once is busy with requests of one message each. There a send waits for as long as its queue's last write
-took, if another write of that queue is under way. Elsewhere waiting would only add latency.
+A request costs the node and the store far more than a message in it, and two queues never share a request. So a node
+that writes to many queues at once is busy with requests of one message each. On such a node, a send waits for as long
+as its queue's last write took, if another write of that queue is under way. Elsewhere waiting would only add latency.
 
 Only writes that succeed count as load, so queues that hang or fail make no other queue wait.
 """
@@ -17,7 +17,8 @@ SIBLINGS_MIN = 8
 """A node is busy if so many writes of other queues succeed during one write."""
 DELAY_S_MAX = 0.05
 QUEUES_MAX = 10_000
-"""Beyond this all are forgotten, and each has no delay until its next write has ended."""
+"""The most queues that are tracked. Beyond that, all are forgotten, and each has no delay until its next write has
+ended."""
 
 T = TypeVar("T")
 

@@ -1,4 +1,5 @@
-"""What an action works with: the engine, the caller, and the few facts about the request that it needs."""
+"""The context that every API action gets: the engine (the server's store, cache and other parts), the caller, and a few
+facts about the request."""
 
 from __future__ import annotations
 
@@ -57,8 +58,9 @@ class Context(msgspec.Struct, gc=False):
     proxies: Proxies
     permit: Permit | None = None
     undelivered: Callable[[], Awaitable[None]] | None = None
+    """Awaited if the answer does not reach the client. A receive gives its messages back with it."""
     deliveries: list[Delivery] | None = None
-    """What `undelivered` keeps in memory."""
+    """The received messages, which `undelivered` keeps in memory."""
 
     async def queue(self, url: str) -> Queue:
         """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises QueueDoesNotExist, what
@@ -67,8 +69,8 @@ class Context(msgspec.Struct, gc=False):
         return await self.queue_named(self.resolve_name(url)) if queue is None else queue
 
     def resolve_name(self, url: str) -> QueueName:
-        """Returns which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no
-        account, or in open mode one that is not twelve digits. Raises QueueDoesNotExist."""
+        """Returns the account and name in a QueueUrl, whatever its host. The account is the caller's if the URL has
+        none, and in open mode also if it is not twelve digits. Raises QueueDoesNotExist."""
         name = urls.parse_queue_url(url)
         if name is not None:
             return name
@@ -117,8 +119,8 @@ class Context(msgspec.Struct, gc=False):
         return f"arn:aws:{service}:{self.engine.tuning.region}:{self.caller.account}:{name}"
 
     async def authorize_named(self, action: str, arn: str) -> None:
-        """Checks the action for a queue that a restricted user's call only names, and that need not exist. Raises
-        AccessDenied."""
+        """Checks that a user with a policy of its own may use the action on a second queue that the call names, such as
+        a dead-letter queue. That queue need not exist. Raises AccessDenied."""
         name = name_of_arn(arn) if self.caller.policy else None
         if name is not None and name.account == self.caller.account:  # The action refuses any other.
             queue = await self.engine.coherence.registry_sync.read_current(name)
@@ -160,7 +162,7 @@ class Context(msgspec.Struct, gc=False):
         return "" if scope is None else scope[1].decode()
 
     def name_producer(self, queue: Queue) -> str:
-        """Returns who sends to this queue; "" for a queue without a layout, which has no use for it."""
+        """Returns the sending client's name, by which a sharded queue chooses the shard; "" for any other queue."""
         return "" if queue.layout is None else name_producer(self.caller, self.request, self.head, self.proxies)
 
     def queue_url(self, queue: Queue) -> str:

@@ -1,4 +1,5 @@
-"""Turns a raw request into a raw reply, for the fast path and aiohttp alike:
+"""Serves one API call, from the raw HTTP request to the raw reply. Both CQS's own HTTP parser (the fast path) and
+aiohttp call it:
 
     negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► admit ────► act ──► encode
     families        origins            access           limiter        codec      admission   cqs.api.actions
@@ -10,7 +11,8 @@ Any failure on the way becomes an error in the client's own protocol. The text o
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
 clients retry and internals do not leak. `dispatch` raises nothing but cancellation.
 
-On a pair, a call that fails without any effect because this server has ceased to serve is passed on instead.
+On a pair, a call that fails without any effect because this server has ceased to serve is forwarded to the other server
+instead.
 """
 
 from __future__ import annotations
@@ -62,9 +64,10 @@ from cqs.util.fair_semaphore import Permit
 from cqs.util.token_bucket import TokenBuckets
 
 LINES_PER_SECOND = 10
-"""Of each kind of failure."""
+"""The most log lines a second for each kind of failure."""
 HINT_BYTES_MAX = 500
-"""A hint may quote the request, and proxies allow little room for the head of a response."""
+"""The size at which an error's hint is cut off. A hint may quote the request, and proxies allow little room for the
+head of a response."""
 _UNQUOTED = " !\"#$&'()*+,/:;<=>?@[]^`{|}"
 _log = structlog.get_logger("cqs.api")
 
@@ -121,7 +124,8 @@ class RateLimiter:
 
 
 _ANONYMOUS = Caller(account="", role=Role.READ_ONLY)
-"""A webhook's receiver has no key. The token in its SubscribeURL takes the place of a signature."""
+"""The caller of an unsigned ConfirmSubscription. A webhook's receiver has no key. The token in its SubscribeURL takes
+the place of a signature."""
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
 
@@ -161,8 +165,9 @@ class Dispatcher:
         successor: Successor | None = None,
         is_standby: bool = False,
     ) -> None:
-        """`rate_limiter` None = no rate limit; `catch_up` is awaited by a call that finds the access keys outdated;
-        `is_strict`: only AWS's actions are served; `is_standby`: it also refuses calls that another has checked."""
+        """`catch_up` is awaited by a call that finds the access keys outdated. With `is_strict`, only AWS's actions are
+        served. With `is_standby`, a call is checked again even if another dispatcher has checked it. Without a
+        `rate_limiter`, there is no rate limit."""
         self.engine = engine
         self.access = access
         self.request_ids = request_ids
@@ -177,9 +182,9 @@ class Dispatcher:
         self.is_pipelined = engine.tuning.is_coalescing_on and not is_standby
         """Whether `cqs.api.pipeline` may serve calls in its place."""
         self.pipelined_count = 0
-        """The calls that have succeeded there."""
+        """The number of calls that have succeeded in the pipeline."""
         self.pipeline_failure_count = 0
-        """The unexpected errors there, after each of which it left calls to `dispatch`."""
+        """The number of unexpected errors in the pipeline, after each of which it left calls to `dispatch`."""
         self._is_standby = is_standby
         self._exclusion = engine.cluster.membership.exclusion
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
@@ -210,8 +215,8 @@ class Dispatcher:
         return caller
 
     def open_call(self, caller: Caller, family: Family, operation: Operation, given: Shape) -> Permit | None:
-        """Checks that the caller may use the action at all. Returns the call's permit, which is empty; None = it needs
-        no admission. Raises AccessDenied."""
+        """Checks that the caller may use the action at all. Returns an empty permit, with which the call reserves
+        memory, or None if it needs none. Raises AccessDenied."""
         if family.is_role_checked_first:
             self.access.authorize_call(caller, operation.name)
         row = operation.action
@@ -301,7 +306,7 @@ class Dispatcher:
         return msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
 
     def may_pass_on(self, error: Exception, action: str) -> bool:
-        """Returns whether a call with this error goes to the successor. `action` "" = it has not begun."""
+        """Returns whether a call with this error goes to the successor. `action` is "" if the call has not begun."""
         if self._successor is None:
             return False
         if isinstance(error, StoreUnavailable | Deposed | KeysOutdated):
@@ -330,8 +335,8 @@ class Dispatcher:
         self._failures.log_pipeline_failure(error, step, action)
 
     def hold_answer(self, client: Client, key: Hashable, size: int, deliveries: list[Delivery] | None) -> None:
-        """Counts an encoded answer under its call's key until it is written, and leaves no other copy of its
-        messages."""
+        """Counts an encoded answer towards the memory for answers until it is written, and frees the other copy of its
+        messages. `key` names the share that is charged."""
         permit = Permit(self.admission.answers, key)
         permit.resize(size)
         client.hold(permit)

@@ -149,8 +149,8 @@ def _http(code: str, status: int) -> WireError:
 
 UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
 _THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429, is_http=True)
-"""For SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for Go go by the code, and
-do not know SNS's own `Throttled`."""
+"""The error for throttling, in SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for
+Go go by the code, and do not know SNS's own `Throttled`."""
 
 TABLE: dict[type[errors.SqsError], WireError] = {
     errors.QueueDoesNotExist: _modelled("QueueDoesNotExist", _PREFIX + "NonExistentQueue"),
@@ -220,7 +220,7 @@ SNS_TABLE = TABLE | {
     errors.InvalidBatchEntryId: _modelled("InvalidBatchEntryId"),
     errors.BatchRequestTooLong: _modelled("BatchRequestTooLong"),
 }
-"""SNS has codes of its own for these."""
+"""The table for SNS, which has codes of its own for some errors."""
 _ID_LENGTH_MAX, _ID_QUOTED_MAX = 80, 1_000
 _SNS_TEXTS: dict[type[SqsError], str] = {
     errors.EmptyBatchRequest: "The batch request doesn't contain any entries.",

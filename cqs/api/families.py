@@ -1,4 +1,5 @@
-"""The APIs that share the port, one record each, and the choice among them for a request."""
+"""Describes the three APIs, called families, that share the server's port: SQS, SNS and STS. `negotiate` tells which
+one a request is for."""
 
 from __future__ import annotations
 
@@ -32,15 +33,16 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     """Describes how the requests of one API (SQS, SNS or STS) are recognized, signed, refused and traced."""
 
     signing_name: str
-    """For which service its requests are signed. It also begins the names of their spans."""
+    """The service name in its requests' signatures. It also begins the names of their trace spans."""
     find_codec: Callable[[Request, Head, bool], Codec | None]
-    """The codec of a request, on a server that is strict or not; None = it does not recognize the request."""
+    """Returns a request's codec, or None if the request is not recognized. The last argument says whether the server is
+    strict, and so serves only AWS's actions."""
     to_error: Callable[[SqsError], tuple[WireError, str]]
-    """The entry and the text."""
+    """Returns an error's wire form and text."""
     is_role_checked_first: bool
     """Whether the dispatcher checks the caller's role. If not, each action must, together with its resource."""
     messaging_system: str
-    """As OpenTelemetry's conventions spell it; "" = it is none."""
+    """The API's name in OpenTelemetry's conventions, or "" if it is no messaging system."""
     is_send_traced: bool
     """Whether a span describes the sends that its call makes. A publish is described once, not for each copy."""
 
@@ -61,9 +63,9 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
 
 
 def _has_json_target(head: Head, content_type: bytes) -> bool:
-    """Returns whether the request names its action as the JSON protocol does. A form has none, if its X-Amz-Target is
-    not one of the JSON protocol: Perl's Amazon::SQS::Simple sends `AmazonSQSv20121105.SendMessage` with its forms. curl
-    calls anything a form."""
+    """Returns whether the request names its action as the JSON protocol does. With the content type of a form, the
+    prefix of X-Amz-Target decides. Perl's Amazon::SQS::Simple sends `AmazonSQSv20121105.SendMessage` with real forms,
+    and curl labels any body as a form."""
     target = head.get(b"x-amz-target")
     is_form = content_type.lower().startswith(b"application/x-www-form-urlencoded")
     return target is not None and (target.startswith(_TARGET) or not is_form)
@@ -102,7 +104,8 @@ STS = Family(
     is_send_traced=False,
 )
 FAMILIES = (SQS, SNS, STS)
-"""In the order in which they are asked. SQS takes every POST in JSON, so another family with JSON goes before it."""
+"""All families, in the order in which they are asked. SQS takes every POST in JSON, so another family with JSON goes
+before it."""
 DEFAULT = SQS
 
 

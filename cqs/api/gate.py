@@ -1,4 +1,5 @@
-"""Checks the main resource of a restricted user's call before its action runs, from the table of actions alone.
+"""Authorizes the call of a restricted user (a user with a policy of its own) before the action runs. It finds the
+call's main queue or topic from the table of actions alone.
 
 So an action that forgets its own check gives nothing away, and one whose resource can't be found here is refused. A
 second queue or topic, such as a destination, is still for the action to check.
@@ -30,7 +31,7 @@ _CHECKED_BY_ACTION = (
     transfer.ExportMessagesRequest,
     CreateTopicInput,
 )
-"""These name their resource in a way of their own."""
+"""The requests that name their resource in a way of their own, so that their action must check it."""
 _TOPIC_MEMBERS = ("topic_arn", "target_arn", "resource_arn")
 _LISTS = {name: service for service, rows in AWS_ACTIONS.items() for name in rows if rows[name].resource == "account"}
 

@@ -1,4 +1,5 @@
-"""Joins each row of `cqs.action_table` with the function that performs it; the wire forms derive from its shapes.
+"""Joins each API action's row in `cqs.action_table` with the function that performs it. The function's annotations give
+the types of the request and result (its shapes), from which the wire formats derive.
 
 ALL has SQS's actions, SNS those of topics. EXTENSIONS has CQS's own, which a non-strict server answers over the JSON
 protocol and no SDK can call by accident. ListQueues is among them because it has one additional member; without it, it
@@ -59,12 +60,14 @@ class Operation(msgspec.Struct, frozen=True, dict=True):
 
 
 def name_action(act: Act) -> str:
+    """Returns the name of a function's action: `send_message` gives "SendMessage"."""
     return "".join(word.capitalize() for word in act.__name__.split("_"))
 
 
 def _with_recording(name: str, act: Act) -> Act:
-    """Writes its calls to the change log, except refused ones, with which any caller could flood it. An action notes
-    nothing itself if it writes a queue, a topic, a user or a key, since those writes do (`cqs.changes.notes`)."""
+    """Wraps an action so that it writes its calls to the change log, except refused ones, with which any caller could
+    flood it. An action notes nothing itself if it writes a queue, a topic, a user or a key, since those writes do
+    (`cqs.changes.notes`)."""
 
     @wraps(act)
     async def record(context: Context, request: Shape) -> Shape | None:
@@ -74,8 +77,8 @@ def _with_recording(name: str, act: Act) -> Act:
 
 
 def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str = "") -> Operation:
-    """Derives input and output from the function's signature, and the name too unless it is given. Raises
-    LookupError."""
+    """Builds the operation of a function. Its input and output come from the signature, and so does its name unless
+    that is given. Raises LookupError."""
     name = name or name_action(act)
     if name not in table:
         raise LookupError(f"{name} has no row: add one to its family's table in cqs/action_table.py.")

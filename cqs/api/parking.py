@@ -1,4 +1,5 @@
-"""Keeps the pipeline's long polls for the first moments of their wait, which on a busy queue is all of it.
+"""Holds (parks) long polls for the first moments of their wait, so that `cqs.api.pipeline` can serve them as a batch
+when messages come. On a busy queue, no poll waits longer than that.
 
     finds its queue empty ──► parked ─┬─ woken ─────────────────► polls again, with the others that were woken
                                       └─ ended, or PARKED_NS old ─► goes on in the dispatcher
@@ -21,7 +22,7 @@ from cqs.cache.long_poll import Waiter, Waiters
 from cqs.queue import Queue
 
 PARKED_NS = 400_000_000
-"""Counted from the arrival of a receive."""
+"""How long a receive may stay parked, counted from its arrival."""
 SWEEP_S = 0.05
 WAIT_MS_MIN = 1_000
 """A receive with a shorter wait is not parked."""
@@ -40,18 +41,19 @@ class Parked(msgspec.Struct, Generic[T]):
 
 
 class Parking(Generic[T]):
-    """Holds long polls until a message wakes them or PARKED_NS have passed. Belongs to one event loop. Only for a cache
-    in this process, which reserves no waiters."""
+    """Holds long polls until a message wakes them or PARKED_NS have passed. Belongs to one event loop. Use it only with
+    the cache in this process's memory, which never reserves a waiter."""
 
     def __init__(
         self, waiters: Waiters, loop: asyncio.AbstractEventLoop, resume: Callable[[list[Parked[T]]], None]
     ) -> None:
-        """`resume` gets the receives that have left. It must use their wake-ups, or pass them on."""
+        """`resume` is called with the receives that are no longer parked. For each that a message woke, it must poll,
+        or wake another waiter."""
         self._waiters, self._loop, self._resume = waiters, loop, resume
         self._parked: dict[Waiter, Parked[T]] = {}
         self._leaving: list[Parked[T]] = []
         self._empty_ns: dict[int, int] = {}
-        """By uid: when a poll last found the queue empty. Kept for PARKED_NS."""
+        """When a poll last found each queue empty, by the queue's uid. An entry is kept for PARKED_NS."""
         self._is_sweep_due = False
 
     def record_empty(self, queue: Queue) -> None:

@@ -1,10 +1,12 @@
-"""Accounts and ARNs as other local servers write them, translated to ours before a request is acted on.
+"""Translates accounts and ARNs from the forms that other local SQS servers (peers) use, so that their clients work
+unchanged.
 
     arn:aws:sns::queue:events      goaws, whose file names no region and no account
     arn:aws:sqs:local:dev:orders   a file whose account is any word
 
-An account that is not twelve digits is the caller's, and an empty region is the server's. Only in open mode: elsewhere
-every function returns what it is given, as it does with whatever is malformed in another way.
+An account that is not twelve digits is the caller's, and an empty region is the server's. This applies only in open
+mode, which checks no credentials. In other modes, and for input that is malformed in another way, every function
+returns its input.
 """
 
 from __future__ import annotations

@@ -1,19 +1,21 @@
-"""Serves the sends, receives and deletes of one iteration of the event loop together, and their batches.
+"""Saves CPU by serving together the sends, receives and deletes that arrive in one iteration of the event loop,
+including their batch actions. All other calls go one by one through the dispatcher (`cqs.api.dispatch`).
 
     a b c d ─► decode ─► check ─► group ─► authorize, admit ─┬─► sends of all groups   ─► one commit ─┬─► encode, write
                └──── each call ─────┘      └─ each group ─┘  ├─► deletes of all groups ─► one commit ─┤
                                                              └─► receives of a group   ─► one take   ─┘
 
-A group is the calls of one caller for one action and queue; of receives, those with the same parameters. Whatever does
-not depend on the message is done once for a group, and a call has no coroutine and no future of its own.
+A group is the calls of one caller for one action and queue. Receives must also have the same parameters, and share one
+take, the cache operation that chooses and hides messages. Whatever does not depend on the message is done once for a
+group, and a call has no coroutine and no future of its own.
 
 Only writes that need nothing but a local commit join those of other groups. Any other group runs by itself as one
 batch, since it may wait or fail for reasons of its own. In a cluster every group does, so a queue whose Redis server or
 partition is slow holds up no other. On a busy node, sends also wait for those of later iterations (`commit_delay`).
 
-The checks and rules are those of the dispatcher and the actions. A group that breaks one or must wait, and a receive
-that finds nothing, goes on in the dispatcher call by call; on one server, a long poll first stays for a moment
-(`parking`). So the texts of errors, and deadlines, exist only there, and both ways give the same responses
+The checks and rules are those of the dispatcher and the actions. The dispatcher takes over a group that breaks a rule
+or must wait, and a receive that finds nothing. On one server, a long poll first waits here for a moment (`parking`). So
+only the dispatcher has deadlines and the texts of errors, and both ways give the same responses
 (`tests/protocol/test_fast_path.py`).
 
 A group also goes on in the dispatcher if a bug raises while it is prepared; that is counted and logged. Preparing
@@ -60,17 +62,18 @@ from cqs.util.eager import Run, run_eagerly
 from cqs.util.fair_semaphore import Permit
 
 CALLS_MAX = 128
-"""Served together: the first of them waits for the others."""
+"""The most calls that are served together; the first of them waits for the others."""
 MESSAGES_MAX = 40
-"""Of a group, which is admitted as one call. So many of the largest size fit into the least memory for answers."""
+"""The most messages of a group, which is admitted as one call. So many messages of the largest size fit into the
+smallest budget for answers."""
 _RECEIVE = BY_NAME["ReceiveMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
 _BATCHES = ("SendMessageBatch", "DeleteMessageBatch")
 _OPERATIONS = {target: one for target, one in BY_TARGET.items() if one.name in (*_SENDS, *_DELETES, _RECEIVE.name)}
 _write_result = JsonCodec(is_query_mode=False).write_result
-"""Results are the same in both modes."""
+"""Encodes a result, which is the same with and without x-amzn-query-mode."""
 _Output = Shape | CqsError | None
-"""Of one call."""
+"""The result or error of one call."""
 _Serving = Coroutine[object, None, None]
 """Performs and answers calls, once it is started."""
 
@@ -98,9 +101,9 @@ class _Call(msgspec.Struct, gc=False):
     caller: Caller
     arrived_ns: int = 0
     parked_s: float = 0.0
-    """Both are set when it is first parked, the second by the engine's clock."""
+    """When the call was first parked, by the engine's clock. `arrived_ns` is set at the same time."""
     woken_for: Queue | None = None
-    """It has a wake-up of this queue, and has not used it yet."""
+    """The queue whose new message woke this receive, until the receive has polled for it."""
 
 
 class _Group(msgspec.Struct, gc=False):
@@ -280,7 +283,8 @@ class Pipeline:
         return max(perf_counter_ns() - call.arrived_ns, int((self._engine.clock.monotonic_s() - call.parked_s) * 1e9))
 
     def _resume(self, receives: list[Parked[_Call]]) -> None:
-        """Polls for those that were woken, in new groups. The others wait on in the dispatcher, or end there."""
+        """Polls for the parked receives that were woken, in new groups. The others wait on in the dispatcher, or end
+        there."""
         started_ns = perf_counter_ns()
         groups: list[tuple[_Group, Queue]] = []
         newest: dict[tuple[int, int, bytes], _Group] = {}
@@ -504,8 +508,8 @@ def _list_entries(call: _Call) -> Sequence[Any]:
 
 
 def _split_off_keyed(group: _Group) -> list[_Group]:
-    """Takes the sends that have a key out of the group. A send with a pool's key may wait for another sender or for the
-    cache, so it is a group of one."""
+    """Takes the sends that have a pool's deduplication key out of the group. Such a send may wait for another sender or
+    for the cache, so it is a group of one."""
     keyed = []
     for call in group.calls:
         for entry in _list_entries(call) if group.is_batch else (call.given,):
@@ -516,8 +520,8 @@ def _split_off_keyed(group: _Group) -> list[_Group]:
 
 
 def _split_off_rest(group: _Group) -> list[_Group]:
-    """Takes all calls but the first out of the group. A FIFO send may wait for seconds if a dead node has claimed its
-    id, so in a cluster it is a group of one."""
+    """Takes all calls but the first out of the group. A FIFO send may wait for seconds if a dead node has reserved its
+    deduplication id, so in a cluster it is a group of one."""
     rest, group.calls = group.calls[1:], group.calls[:1]
     return [msgspec.structs.replace(group, calls=[call]) for call in rest]
 

@@ -1,4 +1,5 @@
-"""Names the producer of a send: one access key at one client address, with one value of `X-CQS-Producer`.
+"""Names the producer of a send, by which a sharded queue chooses the shard. A producer is one access key at one client
+address, with one value of the header `X-CQS-Producer`.
 
     billing@10.0.0.7#5f3a9c01       the header, else the user, else the account @ the address # a digest
 
@@ -17,7 +18,7 @@ from cqs.api.request import Head, Request
 from cqs.identity import Caller
 
 HEADER_BYTES_MAX = 256
-"""The rest of a longer header is ignored."""
+"""How much of X-CQS-Producer is used; the rest is ignored."""
 SHOWN_MAX = 32
 _NAMES_MAX = 4_096
 _UNSHOWN = re.compile(r"[^A-Za-z0-9_.:/=-]")

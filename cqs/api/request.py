@@ -13,13 +13,15 @@ from cqs.shapes.shape import Shape
 from cqs.util.fair_semaphore import Permit
 
 SLICE_BYTES = 131_072
-"""A larger answer holds a permit, and is written in slices as the client reads. Given it whole, a transport would copy
-it, and TLS would hide it from flow control and keep a buffer of its size for as long as the connection lasts."""
+"""The most bytes of a body that are written at once. A larger answer reserves its memory with a permit, and is written
+in slices as the client reads. Given the whole body, a transport would copy it, and TLS would hide it from flow control
+and keep a buffer of its size for as long as the connection lasts."""
 
 STANDBY = b"X-CQS-Standby", b"true"
 """The header of a refusal by a server that is not active, and has done nothing."""
 HELD = b"x-cqs-held-ms"
-"""The header that tells for how long a call has been held. A client that sets it only shortens its own wait."""
+"""The header that tells for how long a call has waited for a pair's active server. A client that sets it only shortens
+its own wait."""
 VIEW = b"x-cqs-view"
 """The header by which a client asks for the version of the cluster's list of nodes."""
 
@@ -32,7 +34,7 @@ class Client(Protocol):
     """Tells an action whether the other end of its connection is still there. Belongs to the event loop."""
 
     is_forwarded: bool
-    """Another server of the pair is in between."""
+    """Whether the other server of the pair forwards this client's requests."""
 
     def is_client_there(self) -> bool:
         """Returns whether the client is still connected. It is False also if it has closed only its half, and may still
@@ -74,7 +76,8 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """Address of the client, or of the proxy in front of the server."""
     client: Client = ALWAYS_CONNECTED
     head: Head | None = None
-    """What `index_headers` would return, if the server has it and no name is repeated; `headers` may be empty then."""
+    """The header values by lower-case name, if the server has indexed them and no name is repeated; `headers` may be
+    empty then."""
     is_secure: bool = False
     """Whether this connection uses TLS."""
     given: Shape | None = None
@@ -84,7 +87,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rest(Protocol):
-    """Streams what has not arrived yet of a body that another server sends."""
+    """Streams the remainder of a large reply that is still arriving from the other server of a pair."""
 
     @property
     def length(self) -> int:
@@ -106,7 +109,7 @@ class Reply(msgspec.Struct, frozen=True, gc=False):
     body: bytes
     undelivered: Callable[[], Awaitable[None]] | None = None
     rest: Rest | None = None
-    """Follows a `body` of more than SLICE_BYTES."""
+    """The remainder of a forwarded reply. It follows only a `body` of more than SLICE_BYTES."""
 
     @property
     def length(self) -> int:

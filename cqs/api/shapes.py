@@ -1,4 +1,5 @@
-"""The released name of `cqs.shapes`, whose types are arguments and results of `cqs.client`."""
+"""An alias of `cqs.shapes` under its earlier name, so that programs which import request and result types from here
+keep working."""
 
 import sys
 from importlib import import_module

@@ -19,9 +19,9 @@ from cqs.queue import Queue, QueueName
 
 NAMES_CACHED_MAX = 4_096
 URL_LENGTH_MAX = 2_048
-"""A longer URL names no queue and is not cached: a request may contain megabytes."""
+"""The longest queue URL. A longer URL names no queue and is not cached: a request may contain megabytes."""
 PEER_ACCOUNT = r"[A-Za-z0-9_.-]{1,64}"
-"""Other local servers take any word for an account."""
+"""Matches an account as other local SQS servers (peers) write it, which may be any word."""
 _PEER_PATH = re.compile(rf"/(?![0-9]{{12}}/){PEER_ACCOUNT}/([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
 _QUEUE_PATH = re.compile(r"(?:/[^?#]*)?/([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
 _OWN_PATH = re.compile(r"(?:/queue)?/(?![0-9]{12}(?:[/?#]|\Z))([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
@@ -90,6 +90,7 @@ class BaseUrls:
         self._scheme = scheme
 
     def of(self, head: Head) -> str:
+        """Returns the start of queue URLs for a request with these headers."""
         if self.public_url:
             return self.public_url
         host = _valid_host(head.get(b"host", b""))

@@ -1,4 +1,5 @@
-"""Serves DescribeCluster, which any authenticated caller may use."""
+"""Serves DescribeCluster, which lists the nodes for clients that bypass the load balancer. Its `view_version` changes
+when that list does. Any authenticated caller may use it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ElasticMQ's statistics, of the queues of the caller's account. They show nothing that ListQueues and
+"""Serves ElasticMQ's statistics routes, for the queues of the caller's account. They show nothing that ListQueues and
 GetQueueAttributes would not show the caller."""
 
 from __future__ import annotations

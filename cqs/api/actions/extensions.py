@@ -1,5 +1,5 @@
-"""Serves PeekMessages, GetMessage, ResendMessage, ChangeMessages, HealthCheck, GetNodeStatistics, DrainNode; and
-ListQueues limited to queues that hold messages."""
+"""Serves actions that CQS adds to SQS: PeekMessages, GetMessage, ResendMessage, ChangeMessages, HealthCheck,
+GetNodeStatistics and DrainNode. It also serves the extra parameters of ListQueues."""
 
 from __future__ import annotations
 
@@ -123,8 +123,9 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
 
 
 async def change_messages(context: Context, request: ChangeMessagesRequest) -> ChangeMessagesResult:
-    """Deletes, reveals, hides or hastens messages by id. Requires permission to do the same with a receipt handle, or
-    (hasten) to resend. Raises what `by_id.change` raises."""
+    """Deletes, reveals, hides or hastens messages by id; to hasten is to end a delay. The caller needs the permission
+    to do the same with a receipt handle, or for hastening the permission to resend. Raises what `by_id.change`
+    raises."""
     queue = await context.queue(request.queue_url)
     what = _parse_change(request.change)
     context.access.authorize(context.caller, by_id.PERMISSION_OF[what], queue)
@@ -176,8 +177,8 @@ async def get_node_statistics(context: Context, request: GetNodeStatisticsReques
 
 async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> ListQueuesResult:
     """Lists the caller's queues as on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list
-    against the store. `OtherAccounts` adds those that have a queue or a topic, for a caller to whom the console shows
-    all accounts."""
+    against the store. `OtherAccounts` adds the accounts that have a queue or a topic, for a caller to whom the console
+    shows all accounts."""
     page, caller, store = await _list_own_queues(context, request), context.caller, context.engine.store
     is_administrator = context.access.mode is Mode.OPEN or caller.role is Role.ADMINISTRATOR
     if not (request.other_accounts and is_administrator and context.may_see_server()):
@@ -233,6 +234,7 @@ def _hide_ms(timeout_s: int | None) -> int:
 
 
 def parse_token(token: str | None, is_by_zone: bool = False) -> int | None:
+    """Returns the position after which a peek goes on, or None without a NextToken. Raises InvalidParameterValue."""
     if not token:
         return None
     address = (int(token, 16) if _CURSOR.fullmatch(token) else None) if is_by_zone else ids.parse(token)
@@ -244,6 +246,7 @@ def parse_token(token: str | None, is_by_zone: bool = False) -> int | None:
 
 
 def show_message(peeked: Peeked) -> PeekedMessage:
+    """Converts a peeked message to its wire form."""
     message = peeked.message
     return PeekedMessage(
         message_id=message.message_id,

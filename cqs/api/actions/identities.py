@@ -1,8 +1,8 @@
 """The actions on users and access keys.
 
-They work for an `Administrator`, who comes from a signed request (`for_requests`), or is whoever has the server's data
-(`cqs.runtime.admin_socket`). As in the console, an administrator of the server's own account manages all accounts, and
-any other only their own. The actions raise what `Accounts` raises, and AccessDenied.
+Each acts for an `Administrator`. That is the signer of a request (`for_requests`), or a local command with access to
+the server's data (`cqs.runtime.admin_socket`). As in the console, an administrator of the server's own account manages
+all accounts, and any other only their own. The actions raise what `Accounts` raises, and AccessDenied.
 """
 
 from __future__ import annotations

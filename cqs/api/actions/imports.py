@@ -1,4 +1,4 @@
-"""Serves ImportMessages and ContinueImport, which store messages together with their past."""
+"""Serves ImportMessages and ContinueImport, which store exported messages with their delays and receive counts."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ async def import_messages(context: Context, request: ImportMessagesRequest) -> I
 
 
 async def continue_import(context: Context, request: ContinueImportRequest) -> ContinueImportResult:
-    """Stores all entries or none. Raises what `cqs.service.import_checkpoints.advance` raises."""
+    """Stores all entries or none, and advances the checkpoint from which an interrupted import resumes. Raises what
+    `cqs.service.import_checkpoints.advance` raises."""
     if request.queue_url and not request.subscription_arn:
         queue = await context.engine.coherence.registry_sync.reread(await _find_queue(context, request.queue_url))
         parse: _Parse = partial(_parse_entry, context, queue)

@@ -1,4 +1,5 @@
-"""LocalStack's peek: pages of PeekMessages, joined and shown as the result of a receive."""
+"""Serves LocalStack's route for viewing messages without receiving them. It joins pages of PeekMessages, and shows them
+as the result of a receive."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ from cqs.shapes.messages import Message
 from cqs.shapes.peers import ListMessagesRequest, ListMessagesResult
 
 HANDLE = "SQS/BACKDOOR/ACCESS"
-"""LocalStack's placeholder. No action accepts it."""
+"""LocalStack's placeholder for a receipt handle. No action accepts it."""
 
 
 async def list_messages(context: Context, request: ListMessagesRequest) -> ListMessagesResult:

@@ -82,8 +82,8 @@ async def receive_message(
 ) -> ReceiveMessageResult:
     """Leases messages to the caller, and in a long poll waits for some. Raises what `cqs.service.receive.receive`
     raises. The messages go back to the queue if the answer can't be delivered, unless they were popped. A receive that
-    waited returns only what its caller may still receive at that time. Admission lets in as many receives as fit into
-    memory; those that the store has no time for are shed too."""
+    waited returns only what its caller may still receive at that time. A receive is refused as Overloaded if memory is
+    short, or the store has too much work waiting."""
     queue = await context.queue(request.queue_url)
 
     def is_still_wanted() -> bool:
@@ -111,8 +111,9 @@ async def receive_message(
 
 
 def to_receive_error(error: Exception, options: ReceiveRequest) -> Exception:
-    """Returns the error with which a failed receive is answered. A receive that the store has no time for is shed. One
-    with an attempt id has had an effect: its messages stay hidden for the retry."""
+    """Returns the error with which a failed receive is answered. StoreBehind becomes Overloaded, which promises that
+    the call had no effect. A receive with an attempt id keeps its error, because its messages stay hidden for the
+    retry."""
     return Overloaded() if isinstance(error, StoreBehind) and not options.attempt_id else error
 
 
@@ -166,7 +167,7 @@ def parse_message(
 
 
 def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
-    """Returns the names in the old parameter and in the new one, combined. Unknown names select nothing."""
+    """Returns the names in AttributeNames and MessageSystemAttributeNames, combined. Unknown names select nothing."""
     if not request.attribute_names and not request.message_system_attribute_names:
         return frozenset()
     names = frozenset((*(request.attribute_names or ()), *(request.message_system_attribute_names or ())))

@@ -1,4 +1,4 @@
-"""What GetNodeStatistics answers, taken from the node's metrics."""
+"""Builds the result of GetNodeStatistics from the node's metrics."""
 
 from __future__ import annotations
 
@@ -65,8 +65,8 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
 
 
 async def _home(engine: Engine, queue: Queue) -> Home | None:
-    """Returns the data centre that serves the queue, or None where queues have no homes, and while the store does not
-    answer."""
+    """Returns the data centre that serves the queue, or None where queues are not assigned to data centres, and while
+    the store does not answer."""
     try:
         found = await read_home_status(engine.cluster.homes, queue)
     except (StoreUnavailable, OutcomeUnknown):

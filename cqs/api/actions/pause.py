@@ -1,4 +1,4 @@
-"""Serves PauseQueue, ResumeQueue."""
+"""Serves PauseQueue and ResumeQueue, which stop and restart a queue's deliveries."""
 
 from __future__ import annotations
 

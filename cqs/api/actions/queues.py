@@ -104,8 +104,8 @@ async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
 
 
 async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, object]) -> None:
-    """Checks that a restricted user may make these changes to the queue. A redrive policy moves messages, so it takes
-    the right to move them by hand."""
+    """Checks that a user with a policy of its own may make these changes to the queue. A redrive policy moves messages,
+    so it takes the right to move them by hand."""
     if "policy" in changes:
         authorize_policy(context.caller, queue.arn, queue.settings.policy, str(changes["policy"]))
     redrive = changes.get("redrive")
@@ -117,7 +117,7 @@ async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, 
 def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, AttributeValue]:
     """Returns the attributes of a CreateQueue that its type of queue has. Tools written for ElasticMQ pass all
     properties of a template's queue, such as QueueName and Tags. Raises InvalidAttributeName for those, unless the
-    server is lenient. To a standard queue, FIFO's switches are unknown even if they are off."""
+    server is lenient. To a standard queue, FIFO's boolean attributes are unknown even if they are false."""
     given, is_fifo = request.attributes or {}, request.queue_name.endswith(FIFO_SUFFIX)
     unknown = [
         name

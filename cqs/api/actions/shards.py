@@ -1,4 +1,5 @@
-"""Serves DescribeShards: a queue's shards, their load, and the autoscaler's decisions."""
+"""Serves DescribeShards, which reports the parts (shards) into which a queue is split, their load, and the autoscaler's
+decisions."""
 
 from __future__ import annotations
 

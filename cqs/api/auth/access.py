@@ -1,4 +1,5 @@
-"""Who is calling, and what they may do. In open mode the answer to both is always the same: anyone, anything.
+"""The interface that decides who is calling and what they may do, and its implementation for open mode, which allows
+anyone anything.
 
 Open mode does not check credentials: an access key ID of twelve digits names the account; any other ID selects the
 default account. The modes that check signatures and policies are other implementations of `Access`; dispatch does not
@@ -25,11 +26,11 @@ class Access(Protocol):
     """Authenticates and authorizes a call before anything else happens. Performs no I/O."""
 
     mode: Mode
-    """Decides about topics (`cqs.auth.topics`)."""
+    """The authentication mode, by which `cqs.auth.topics` authorizes calls on topics."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
-        """Returns who makes the request to the API family of that name. Raises AccessDenied, or what signature checks
-        raise."""
+        """Returns who makes the request. `signing_name` is "sqs", "sns" or "sts". Raises AccessDenied, or what
+        signature checks raise."""
 
     def renewed(self, caller: Caller) -> Caller:
         """Returns the caller as of now, for a call that has waited. Raises what `authenticate` would raise now."""
@@ -54,7 +55,7 @@ class OpenAccess:
         self._default = _caller(default_account)
         self._callers: dict[bytes, Caller] = {}
         self._starts: dict[bytes, Caller] = {}
-        """By the beginning of an Authorization header, up to the end of the key ID."""
+        """Cached callers, by the beginning of an Authorization header, up to the end of the key ID."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         text = head.get(b"authorization")

@@ -1,4 +1,4 @@
-"""The authentication modes.
+"""Authenticates and authorizes API calls in the two modes that check signatures. The setting `auth` chooses the mode:
 
     mode        who is it                   own account            another account's queues
     open        not checked                 everything             everything
@@ -129,7 +129,8 @@ class Proxies:
 
 class SignedAccess:
     """Authenticates the user whose enabled key signed the request, and limits the user to their own account and to what
-    their policy allows. Only a caller with a policy needs its circumstances."""
+    their policy allows. A request's circumstances, such as its time and IP address, are read only for a caller with a
+    policy."""
 
     mode = Mode.SIGNED
 

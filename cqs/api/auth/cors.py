@@ -41,8 +41,8 @@ class Unsigned(Enum):
 
 class Origins:
     """Decides which web pages may call the API. An allowed origin is `scheme://host[:port]`, with `:*` for any port, or
-    `*` for all. `own_urls` are those that the operator gave the server; their names are no stranger's, but their pages
-    are not thereby listed."""
+    `*` for all. `own_urls` are the server's configured URLs. Their host names are accepted in a Host header, but that
+    does not make them allowed origins."""
 
     def __init__(
         self, allowed: Sequence[str] = LOCAL, unsigned: Unsigned = Unsigned.NOWHERE, own_urls: Sequence[str] = ()
@@ -77,10 +77,10 @@ class Origins:
             raise OriginRefused(host.decode("latin-1")[:200])
 
     def _is_safe_host(self, name: bytes) -> bool:
-        """Returns whether a host is acceptable. Names are; on a loopback-only server only those of this machine or of a
-        container, which nobody can point to loopback in the DNS. Addresses are, except two kinds that reach loopback
-        although browsers do not treat them as loopback, and so send a page's requests there unmarked: the unspecified
-        address, and IPv4 addresses written as IPv6."""
+        """Returns whether an unsigned GET may name this host. A loopback-only server accepts only names of this machine
+        or of a container, which nobody can point to loopback in the DNS; other servers accept any name. IP addresses
+        are accepted, except the unspecified address and IPv4 addresses written as IPv6. Those reach loopback, but
+        browsers do not treat them so, and send a page's requests there unmarked."""
         try:
             address = ip_address(name.strip(b"[]").decode("latin-1"))
         except ValueError:

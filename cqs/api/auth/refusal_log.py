@@ -23,7 +23,7 @@ LINES_PER_S, LINES_AT_ONCE = 10, 100
 KEY_LINES_PER_S, KEY_LINES_AT_ONCE = 1, 10
 REASON_MAX, SEARCHED_BYTES = 500, 4_096
 _EXPLAINED = (errors.AccessDenied, errors.SignatureDoesNotMatch)
-"""The first line of their text quotes no credential."""
+"""The errors whose reason is logged, because the first line of their text quotes no credential."""
 _REFUSALS = (
     *_EXPLAINED,
     errors.InvalidClientTokenId,

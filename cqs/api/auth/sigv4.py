@@ -91,7 +91,8 @@ class Verifier:
         is_unsigned_payload_allowed: bool = False,
         is_verbose: bool = False,
     ) -> None:
-        """`region` None = any. `is_verbose` includes what should have been signed in the error text, as AWS does."""
+        """Without a `region`, any region is accepted. `is_verbose` includes what should have been signed in the error
+        text, as AWS does."""
         self._credentials = credentials
         self._clock = clock
         self._region = None if region is None else region.encode()

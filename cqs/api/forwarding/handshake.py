@@ -1,4 +1,5 @@
-"""Opens a connection between two servers, on the port that clients use.
+"""Opens and authenticates the connection over which the standby of a pair forwards calls to the active server. It uses
+the same port as clients do.
 
     standby                                                  active server
     ───────                                                  ─────────────
@@ -6,9 +7,9 @@
                    ◄──────────────────────────────────────── nonce, whether it serves, proof
     purpose, the client's address, its TLS, proof ─────────► from now on, HTTP
 
-A proof is an HMAC by the active server's key, which it announces in the database, encrypted if it was given a master
-key. It covers both nonces, so it can't be replayed, and the TLS certificate that its side sees, so nobody can be in
-between (as in RFC 5929). The certificate therefore needs no name or authority that the standby knows.
+A proof is an HMAC with the active server's peer key. That server announces the key in the database, encrypted if it has
+a master key. A proof covers both nonces, so it can't be replayed, and the TLS certificate that its side sees, so nobody
+can be in between (as in RFC 5929). The certificate therefore needs no name or authority that the standby knows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The connections to one other server, and the exchange of a request and its response on one of them."""
+"""A pool of HTTP connections to the other server of a pair, over which this server forwards its clients' requests."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ HANDSHAKES_MAX, IDLE_MAX = 8, 256
 STALLED_S_MAX = 60.0
 """How long a response that has begun may pause."""
 _KEEPALIVE = {"TCP_KEEPIDLE": 2, "TCP_KEEPALIVE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 5_000}
-"""Five seconds. Each system has only some of these options."""
+"""Socket options that end a connection to a silent machine after five seconds. Each system has only some of these
+options."""
 _OF_ONE_HOP = frozenset({b"connection", b"keep-alive", b"transfer-encoding", b"content-length", b"date", b"server"})
 
 
@@ -37,9 +38,9 @@ class Upstream:
         self.origin = origin
         self.idle_since_s = 0.0
         self.status = 0
-        """0 until the head of the response has arrived."""
+        """The response's HTTP status, or 0 until its head has arrived."""
         self.headers: Headers = []
-        """Those that are meant for the client."""
+        """The response's headers that are passed on to the client."""
         self.length: int | None = None
 
     @property
@@ -119,8 +120,8 @@ class Link:
     event loop."""
 
     def __init__(self, server: PairServer, clock: Clock, is_secure: bool, idle_s_max: float) -> None:
-        """`is_secure`: this server has TLS, and so uses no connection without. `idle_s_max` is shorter than the other's
-        keep-alive: a request that crosses the closing of its connection would be in doubt."""
+        """`is_secure` means that this server has TLS, and so connects only with TLS. `idle_s_max` must be shorter than
+        the other server's keep-alive: a request sent just as its connection closes would have an unknown outcome."""
         self.server, self._clock = server, clock
         self._urls = [url for url in server.addresses if url.startswith("https:") or not is_secure]
         self._idle_s_max = idle_s_max
@@ -129,11 +130,11 @@ class Link:
         self._busy: set[Upstream] = set()
         self._connecting = asyncio.Semaphore(HANDSHAKES_MAX)
         self.is_serving = False
-        """As it last said."""
+        """Whether the other server serves calls, as it last said."""
         self.problem = ""
-        """Why it can't be reached; "" = it can, or has not been tried."""
+        """Why the other server can't be reached; "" if it can, or has not been tried."""
         self.failed_s = 0.0
-        """Since when, by the monotonic clock."""
+        """When `problem` began, by the monotonic clock."""
 
     @property
     def has_address(self) -> bool:
@@ -158,7 +159,8 @@ class Link:
         self.problem = "; ".join(f"{url}: {problems[url]}" for url in self._urls) or lack
 
     async def _probe_any(self, urls: list[str], purpose: Purpose, problems: dict[str, str]) -> bool:
-        """Tries them at once, and prefers the first that answers from now on. Adds the failures to `problems`."""
+        """Tries the URLs concurrently, and returns whether one answered. That URL is preferred from now on. Adds the
+        failures to `problems`."""
 
         async def try_url(url: str) -> bool:
             try:

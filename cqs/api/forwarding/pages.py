@@ -1,4 +1,4 @@
-"""Passes on the requests for what is mounted beside the API: the console, and the certificate of topics."""
+"""Forwards requests for the console and for SNS's signing certificate from a pair's standby to the active server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from cqs.api.http.router import write_reply
 from cqs.errors import NotServing, ServiceUnavailable
 
 HOLD_S = 2.0
-"""Covers a handover. Whoever has to wait for longer is better off with the page that says why."""
+"""How long a request waits for an active server. That covers a handover; after it, the user gets a page that says
+why."""
 
 
 def build_forwarding_app(

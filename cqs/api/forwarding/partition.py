@@ -1,4 +1,5 @@
-"""Moves the term to the server that clients reach, while the servers reach the database but not each other.
+"""Handles a network partition in which both servers of a pair reach the database, but not each other. It moves the
+term, which is the turn as the active server, to the server that clients reach.
 
     active server                     database            standby, which can't reach it
     ─────────────                     ────────            ─────────────────────────────
@@ -7,7 +8,8 @@
 
 Only calls count. A health check proves nothing, since it may come from the server's own machine. So the term stays
 where it is while clients call both servers, or neither. The handover is an ordinary one, so a wrong guess costs only
-time. A server of 0.5.0 or older announces neither, and so neither gives a term nor gets one this way.
+time. A server of 0.5.0 or older announces neither `is_idle` nor `is_wanted`, and so neither gives a term nor gets one
+this way.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from cqs.store.election import Election
 IDLE_S = (3.0, 30.0, 180.0)
 """After how long without a call the active server is idle. Each takeover during the partition selects the next value,
 and so does having been called during it. So rare calls to both servers do not move the term back and forth. The second
-is longer than a long poll."""
+value is longer than a long poll."""
 WANTED_S = 2.0
 """How long a call to a standby counts after its client has left. The active server looks once a second."""
 _log = structlog.get_logger("cqs.election")
@@ -39,7 +41,7 @@ class PartitionWatch:
         self._takeovers_before = election.takeovers
         self._has_served_apart = False
         self.is_called = False
-        """For the server to set at each call."""
+        """Whether a call has come since the last `check`. The server sets it at each call."""
 
     def check(self, *, is_serving: bool, is_holding: bool) -> None:
         """Updates whether this server is idle or wanted, and starts a handover if one is due. Call it several times a

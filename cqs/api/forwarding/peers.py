@@ -1,4 +1,5 @@
-"""The other servers of a pair, as this one reaches them.
+"""Probes the other servers of a pair, to find the active server to which calls can be forwarded. A term is one server's
+turn as the active server, which it keeps renewing in the database.
 
 A server is used because it says that it serves, not because the database does. So one that is cut off from the database
 still passes calls on, and a call never goes to a server that has only begun its term.
@@ -19,12 +20,12 @@ from cqs.store.interface import PairServer
 from cqs.util.aio import wait_for_any
 
 PROBE_S, SEARCH_S = 1.0, 0.05
-"""Between two probes of a server: at rest, and while calls are held."""
+"""The time between two probes of a server: normally, and while calls wait for an active server."""
 IDLE_S_MAX = 5.0
 SEEN_LATE_S = 0.5
-"""A renewal may be committed so long after its server has died."""
+"""How long after a server's death its last renewal of the term may be committed."""
 TROUBLE_S = 10.0
-"""A server that has died is listed for some seconds more."""
+"""How long a server must be unreachable to be reported. A server that has died stays listed for some seconds."""
 
 
 class Peers:

@@ -1,4 +1,5 @@
-"""Finds a server for a call that this one has refused, and holds the call while there is none.
+"""Forwards a call that this server of a pair can't serve to the active server, and holds the call while no server is
+active.
 
     refused, without effect ──► this server serves again? ──► its dispatcher
               ▲                 another one serves? ────────► forwarded ─┬► its answer
@@ -27,10 +28,12 @@ from cqs.errors import NotServing, ServiceUnavailable
 
 TICK_S = 0.025
 HELD_SHARE = 0.5
-"""Of the connections, and of the memory for requests. The rest is left to health checks and refusals."""
+"""The share of the connections, and of the memory for requests, that held calls may use. The rest is left to health
+checks and refusals."""
 FORWARDED_SHARE = 0.4
-"""Of the files that connections may use. A forwarded call takes two."""
+"""The limit on forwarded calls, as a share of the file descriptors for connections. A forwarded call takes two."""
 NOTED_MS_MIN = 100
+"""The shortest wait that is noted in a forwarded request's HELD header."""
 _FULL = "It has too many calls that wait for another server."
 _IN_DOUBT = "The active server did not answer, and the call may have had its effect. Try again."
 Dispatch = Callable[[Request], Awaitable[Reply]]
@@ -55,12 +58,13 @@ class Relay:
         self._bytes_max = limits.requests_bytes_max * HELD_SHARE
         self._away_max = limits.files_max * FORWARDED_SHARE
         self._held: dict[asyncio.Event, tuple[float, float]] = {}
-        """Since when and until when, in the order of their arrival."""
+        """The start and deadline of each held call's wait, by the event that wakes it, in order of arrival."""
         self._held_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
         self.is_holding = True
         self.away_count = self.forwarded_count = 0
-        """Calls that are held or with another server now; calls that another has answered since the start."""
+        """`away_count` counts the calls that are held or with another server now. `forwarded_count` counts those that
+        another server has answered since the start."""
 
     @property
     def held_count(self) -> int:
@@ -70,9 +74,9 @@ class Relay:
         self, request: Request, waited_s: float, outlasts_client: bool, hold_s_max: float = math.inf
     ) -> Reply | Passed:
         """Forwards a call and returns the other server's answer, or `Passed` if this server has become active.
-        `waited_s`: how long the call has been with that. `outlasts_client`: if it can be forwarded at once, a close by
-        its client does not end it, as that may be a half-close. Raises NotServing if it has had no effect,
-        ServiceUnavailable if that is unknown."""
+        `waited_s` is how long the call has been with this server. With `outlasts_client`, a call that can be forwarded
+        at once goes on if its client closes, as that may be a half-close. Raises NotServing if the call has had no
+        effect, ServiceUnavailable if that is unknown."""
         held_s = read_held_ms(request.head or index_headers(request.headers)) / 1_000
         began_s = self._clock.monotonic_s() - waited_s - held_s
         until_s = began_s + waited_s + min(self._hold_s, hold_s_max)
@@ -136,8 +140,8 @@ class Relay:
 
     async def _forward(self, link: Link, request: Request, outlasts_client: bool) -> Reply | None:
         """Sends the request over the link, and returns the reply, or None if the call has had no effect there. A large
-        answer is left with the other server until the client reads it, so that this one needs no memory for it, and
-        that one learns if it is lost. Raises ServiceUnavailable."""
+        answer is left with the other server until the client reads it, so that this server needs no memory for it, and
+        the other learns if it is lost. Raises ServiceUnavailable."""
         client = request.client
         if (upstream := await link.acquire(Origin(request.peer, request.is_secure))) is None:
             return None

@@ -9,7 +9,7 @@ from cqs.errors import CqsError
 from cqs.service.topics.signing import FILE_NAME, PATH, SigningKeys
 
 MOUNTS = PATH, "/" + FILE_NAME.format("*")
-"""The server's own path, and SNS's."""
+"""The paths at which the certificate is served: CQS's own, and the one that SNS uses."""
 
 
 def build_certificate_apps(keys: SigningKeys, stand_in_url: str) -> dict[str, web.Application]:

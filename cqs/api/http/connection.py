@@ -1,5 +1,5 @@
-"""A connection that the fast path does not serve: keeps its deadlines and limits, and gives aiohttp one request at a
-time (`cqs.api.http.exchange`).
+"""Serves a client's HTTP connection with aiohttp, when its requests are not simple enough for `fast_path`. It enforces
+the connection's deadlines and limits, and gives aiohttp one request at a time (`cqs.api.http.exchange`).
 
     connect ──► head awaited ──► request served ──► rest of the body dropped ──► idle ──► head awaited ──► …
                  header_s_max     body: see body.py   linger_s_max                idle_s_max
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
 IS_FORWARDED = "cqs.is_forwarded"
-"""The name of a transport's extra information."""
+"""The key for `get_extra_info` that marks a connection from the other server of a pair."""
 LINE_ENDS = b"\r\n"
-"""Before a request they are ignored (RFC 9112, 2.2)."""
+"""The bytes that are ignored before a request (RFC 9112, 2.2)."""
 PIPELINED_BYTES_MAX = 524_288
 """Reading pauses while more than this waits behind the request being served."""
 _HANG_UP = getattr(select, "POLLRDHUP", select.POLLHUP)
@@ -76,7 +76,7 @@ class Connection(asyncio.Protocol):
         self._pipelined = budget.reserve(self.abort)
         self._head: HeadReader | None = None
         self._body: SizedBody | ChunkedBody | None = None
-        """Until its last byte has arrived."""
+        """The body that is arriving, or None once its last byte is here."""
         self._exchange: Exchange | None = None
         self._permit: Permit | None = None
         self._gone: Callable[[], None] | None = None
@@ -87,7 +87,7 @@ class Connection(asyncio.Protocol):
         self.address = ""
         self.is_secure = self.is_forwarded = False
         self.is_shed = False
-        """All received bytes of its request but the head were dropped, because the request was shed."""
+        """Whether the request was refused for lack of memory, and all its bytes but the head were dropped."""
 
     def begin(self, routes: Routes) -> None:
         """Serves requests from now on, first those that have waited. The time for a head starts anew."""

@@ -30,6 +30,7 @@ READ_MIN = 65_536
 STALLED_S_MIN = 1.0
 """Every client may stall for this long, however much is buffered."""
 BLOCKING_S_MAX = 3.0
+"""How long a client may stall while receives wait for the memory that unread responses hold."""
 _POLL_S = 0.01
 
 

@@ -273,8 +273,8 @@ class FastConnection(asyncio.Protocol):
             self._collect(data, head)
 
     def _collect(self, data: bytes, head: SimpleHead | None) -> None:
-        """Keeps a part of a request that is large, comes in several parts, or is not simple. `head`: if it is the first
-        part, what it begins with."""
+        """Keeps a part of a request that is large, comes in several parts, or is not simple. `head` is the parsed head,
+        if `data` begins a simple request."""
         if not self._size:
             if data[0] in LINE_ENDS:
                 if data := data.lstrip(LINE_ENDS):

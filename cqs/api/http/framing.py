@@ -17,7 +17,7 @@ from cqs.api.request import Headers, index_headers
 
 _EMPTY_LINE = re.compile(rb"[^\r\n]\r\n\r\n")
 _OVERLAP_BYTES = 4
-"""So much of a match may lie in earlier input."""
+"""How many bytes of a match of _EMPTY_LINE may lie in earlier input."""
 _PIECE_BYTES_MAX = 1_024
 _CHUNKED_HEAD = b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 MALFORMED = "Not a valid HTTP request."
@@ -50,7 +50,7 @@ class HeadReader:
     """Reads one head. `raw`: its bytes so far. The other attributes are valid once `read` has returned True."""
 
     def __init__(self, bytes_max: int) -> None:
-        """`bytes_max`: as `HttpLimits.header_bytes_max`; only bounds what is buffered, and is not checked exactly."""
+        """`bytes_max` limits the size of the head. It only bounds what is buffered, and is not checked exactly."""
         target = bytearray()
         headers: Headers = []
         ends: list[None] = []

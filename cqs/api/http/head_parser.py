@@ -1,4 +1,5 @@
-"""Decides whether a request is simple: the fast path's only decision about a request head.
+"""Parses the head of an HTTP request, and decides whether the request is simple enough to be served without aiohttp, on
+the fast path.
 
 Simple means: POST, HTTP/1.1, to "/" or a queue's own path, printable ASCII in every line, no header field twice, one
 Host, one Content-Length of digits within the limit, and no transfer options that need special handling. Any other
@@ -29,7 +30,8 @@ _EXPECTED = frozenset({b"", b"100-continue"})
 _LENGTH_DIGITS_MAX = 9
 _LAYOUTS_MAX = 128
 _NAMES_BYTES_MAX, USES_BEFORE_COMPILING = 1_024, 64
-"""Compiling takes milliseconds, which a client must not be able to cause with each request."""
+"""A list of field names gets its own pattern only up to this size, and after this many uses. Compiling takes
+milliseconds, which a client must not be able to cause with each request."""
 HEAD_END = b"\r\n\r\n"
 _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 

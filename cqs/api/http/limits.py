@@ -32,29 +32,29 @@ class HttpLimits:
     body_bytes_max: int = _ESCAPED_MAX * MESSAGE_SIZE_MAX + _ENVELOPE_MAX
     headers_max: int = 64
     header_bytes_max: int = 16_384
-    """For the request target and all header fields together."""
+    """The size of the request target and all header fields together."""
     header_s_max: float = 10.0
-    """From connecting, or from the first byte of a later request, until its headers are complete."""
+    """The time from connecting, or from the first byte of a later request, until its headers are complete."""
     body_s_max: float = 60.0
     body_grace_s: float = 10.0
     """After this, a body must have arrived at `body_rate_min` bytes per second."""
     body_rate_min: int = 1_000
     idle_s_max: float = 75.0
-    """Between two requests of a connection."""
+    """The time between two requests of a connection."""
     linger_s_max: float = 2.0
     """How long the server keeps reading from a refused client, so that the client can read the refusal."""
     half_closed_s_max: float = 10.0
     """How long a connection waits for its answer after the client has closed its half. Most such clients are gone."""
     requests_bytes_max: int = 256_000_000
-    """For all requests being received or served, over all connections (`cqs.api.http.memory_budget`)."""
+    """The memory for all requests being received or served, over all connections (`cqs.api.http.memory_budget`)."""
     responses_bytes_max: int = 256_000_000
-    """For all answers that clients have not read, over all connections (`cqs.api.http.connections`)."""
+    """The memory for all answers that clients have not read, over all connections (`cqs.api.http.connections`)."""
     unread_s_max: float = 60.0
     """How long a client may go without reading any of its answer."""
     connections_max: int = 10_000
     connections_per_address_max: int = 10_000
     files_max: int = 1 << 30
-    """For the connections of clients and those to other servers together."""
+    """The file descriptors for the connections of clients and those to other servers together."""
 
 
 DEFAULT_LIMITS = HttpLimits()

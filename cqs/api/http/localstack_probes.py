@@ -1,4 +1,5 @@
-"""Readiness, as scripts that wait for LocalStack read it. No init scripts run here, so every list of them is empty."""
+"""Answers LocalStack's health and init probes, so that scripts which wait for LocalStack work with CQS. No init scripts
+run here, so every list of them is empty."""
 
 from __future__ import annotations
 

@@ -5,9 +5,9 @@
                       └─ over budget: sheds the incomplete requests, oldest first,
                          until the rest fit or the growing request is itself the oldest
 
-An incomplete request may never complete, so it is shed, the slowest first; a request being served completes by itself,
-so it stays. Nothing waits for memory, so nothing can wait forever. Redis limits its clients' buffers in a similar way
-(`maxmemory-clients`), but evicts by size: there, slow clients would outlive large ones.
+An incomplete request may never complete, so it is shed (dropped and refused), the slowest first; a request being served
+completes by itself, so it stays. Nothing waits for memory, so nothing can wait forever. Redis limits its clients'
+buffers in a similar way (`maxmemory-clients`), but evicts by size: there, slow clients would outlive large ones.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Writes the fast path's responses: with the header fields that aiohttp would write, in its order, and all responses
-of one event-loop iteration together at its end.
+"""Writes the responses of the fast path, which serves simple requests without aiohttp. They have the header fields that
+aiohttp would write, in its order. All responses of one event-loop iteration are written together at its end.
 
     turn   read a ─ answer ─┐  read b ─ answer ─┐  read c ─ answer ─┐
                             └──────── put ──────┴───────────────────┴─► write a, b, c
@@ -33,7 +33,7 @@ class ReplyWriter:
 
     def serialize(self, reply: Reply, now_s: float, length: int = 0) -> bytes:
         """Returns the head and the first slice of the body. `now_s` may be of any monotonic clock. `length` is that of
-        the whole body, and is needed if the reply has a rest."""
+        the whole body, and is needed if part of it is still to come from another server."""
         if now_s - self._date_s >= 1 or self._date_s < 0:
             self._date_s = float(int(now_s))
             self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()

@@ -1,4 +1,5 @@
-"""Routes the requests that the fast path does not serve.
+"""Routes each request that aiohttp serves to the API, to a health probe, or to an application that is mounted at a path
+prefix, such as the console.
 
     head rules ─┬► body within limits ─► dispatch ─► answer
                 └► /health /ready /accepting, mounted paths: other applications
@@ -52,7 +53,7 @@ class Router:
         self._limits = limits
         self._budget = budget
         self._runners: dict[str, web.BaseRunner] = {}
-        """By the prefix of their mount; "" is the API's."""
+        """The applications' runners, by path prefix; the API has ""."""
         self._writer = ReplyWriter()
 
     async def start(self) -> None:

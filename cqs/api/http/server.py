@@ -38,7 +38,8 @@ class HttpServer:
     def __init__(
         self, site: Site, *, limits: HttpLimits = DEFAULT_LIMITS, host: Host | None = None, is_fast: bool = True
     ) -> None:
-        """`host`: other servers may forward requests to this one. `is_fast`: simple requests use the fast path."""
+        """With `host`, the other server of a pair may forward requests to this one. With `is_fast`, simple requests
+        bypass aiohttp."""
         self._site = site
         self._limits = limits
         self._host = host
@@ -68,8 +69,8 @@ class HttpServer:
         is_lazy: bool = False,
     ) -> None:
         """Starts accepting connections; with `tls`, only over TLS. `is_shared`: other processes accept from the same
-        sockets. `stop_s_max`: how long `stop` waits for accepted requests. `is_lazy`: the caller goes on to
-        `load`; otherwise that is done first."""
+        sockets. `stop_s_max`: how long `stop` waits for accepted requests. With `is_lazy`, the caller must call `load`
+        afterwards; otherwise this calls it first."""
         self._stop_s_max = stop_s_max
         if not is_lazy:
             await self.load()
@@ -123,8 +124,8 @@ class HttpServer:
 
     @contextlib.asynccontextmanager
     async def serve_instead(self, site: Site, stop_s_max: float) -> AsyncIterator[None]:
-        """Uses another site within the block, as `Router.serve_instead` does. Connections stay open, and calls in
-        progress end at the site where they began."""
+        """Serves another site within the block, and then waits up to `stop_s_max` for that site's mounted applications.
+        Connections stay open, and calls in progress end at the site where they began."""
         assert self._fast_path is not None and self._router is not None
         before = self._site
         async with self._router.serve_instead(site, stop_s_max):

@@ -1,4 +1,5 @@
-"""What an HTTP server answers with: the dispatcher, its state of health, and the applications beside the API."""
+"""Defines a site, which is all that an HTTP server serves: the API's dispatcher, the state of health, and applications
+beside the API, such as the console."""
 
 from __future__ import annotations
 
@@ -22,24 +23,24 @@ async def _build_no_mounts() -> Mounts:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Holds what a server answers with: its dispatcher, its health and its mounted applications. The texts are
-    sentences, and "" = there is no reason."""
+    """Holds what a server answers with: its dispatcher, its health and its mounted applications. Each `why_` function
+    returns a sentence, or "" if all is well."""
 
     dispatcher: Dispatcher
     why_not_ready: Callable[[], str] = str
     """Why this server does not serve calls itself."""
     why_not_accepting: Callable[[], str] | None = None
-    """Why calls should not be sent here. None = as `why_not_ready`."""
+    """Why calls should not be sent here. If it is None, `why_not_ready` is used."""
     troubles: Callable[[], Sequence[str]] = tuple
-    """What calls are served without."""
+    """Lists the problems despite which the server still serves calls."""
     public_troubles: Callable[[], Sequence[str]] = tuple
-    """The same, for strangers (`cqs.util.disclosure`)."""
+    """Lists those problems without the details that only operators may see (`cqs.util.disclosure`)."""
     metrics_token: str = field(default="", repr=False)
-    """A probe that has it gets the details."""
+    """The bearer token with which a health probe gets those details."""
     build_mounts: Callable[[], Awaitable[Mounts]] = _build_no_mounts
-    """Called once, after aiohttp has been imported."""
+    """Builds the mounted applications. It is called once, after aiohttp has been imported."""
     facts: Mapping[str, str] = field(default_factory=dict)
-    """They appear in /health."""
+    """Further members of the answer to /health."""
     front: str = ""
     """Where a browser at / or /admin is sent, relative to /."""
     disabled: Mapping[str, str] = field(default_factory=dict)

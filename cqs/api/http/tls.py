@@ -18,7 +18,8 @@ from typing import Any, cast
 SHUTDOWN_S = 1.0
 """How long a closed connection waits for the peer to close too."""
 _RECORD_BYTES_MAX = 16_384
-"""Also the most that is put into a MemoryBIO at once, since it never gives memory back."""
+"""The most plain bytes in a TLS record. It is also the most that is put into a MemoryBIO at once, since it never gives
+memory back."""
 _NOBODY = asyncio.Protocol()
 
 
@@ -36,7 +37,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._facts = {"sslcontext": context, "ssl_object": self._session}
         self._protocol = _NOBODY
         self._handshake: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        """Why it failed; "" = it did not. An error would form a cycle with this object through its traceback."""
+        """Resolves to why the handshake failed, or to "". An exception would form a cycle with this object through its
+        traceback."""
         self._closing: asyncio.TimerHandle | None = None
         self._has_peer_ended = False
 

@@ -1,4 +1,4 @@
-"""The interface between dispatch and a protocol."""
+"""The interface through which the dispatcher decodes requests and encodes replies, whatever the wire protocol."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cqs.shapes.shape import Shape
 
 REQUEST_ID = b"x-amzn-RequestId"
 TRUNCATED = (b"X-CQS-Truncated", b"true")
-"""The header of a list that a limit has ended, where the caller can't ask for the next page."""
+"""The header that marks a list as cut short, on routes that have no next page."""
 Undelivered = Callable[[], Awaitable[None]] | None
 
 

@@ -1,4 +1,5 @@
-"""Expands forms, from the body or the URL, into the same shapes that JSON fills.
+"""Parses the Query protocol's URL-encoded forms, from the body or the URL, into the same request types (shapes) that
+JSON fills.
 
     Action=SendMessageBatch & Version=2012-11-05 & QueueUrl=…
     & SendMessageBatchRequestEntry.1.Id=a & SendMessageBatchRequestEntry.1.MessageBody=…
@@ -25,7 +26,8 @@ from cqs.errors import InvalidParameterValue, MissingParameter
 from cqs.shapes.shape import Shape, name_pair
 
 FIELDS_MAX = 2_000
-"""More than a legal request can have: ten entries with ten attributes take 360, fifty tags take 100."""
+"""The most fields of a form. That is more than a legal request can have: ten entries with ten attributes take 360,
+fifty tags take 100."""
 DEPTH_MAX = 8
 VERSIONS = frozenset({"2012-11-05", "2011-10-01", "2009-02-01", "2008-01-01"})
 

@@ -23,7 +23,7 @@ CONTENT_TYPE = b"application/x-amz-json-1.0"
 
 _MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
 _NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)\.(\w+)`")
-"""Optional members accept null, so this member is required."""
+"""Matches msgspec's error for a null member. Optional members accept null, so that member is a required one."""
 _INDEX = re.compile(r"\[(\d+)\]")
 _NO_QUEUE_URL = str(MissingParameter.named("QueueUrl"))
 _encoder = msgspec.json.Encoder()

@@ -1,4 +1,5 @@
-"""The wire forms of LocalStack's peek, `/_aws/sqs/messages`.
+"""Decodes and encodes calls of `/_aws/sqs/messages`, LocalStack's route for viewing messages without receiving them (a
+peek).
 
     GET  …/messages?QueueUrl=…   …/messages/REGION/ACCOUNT/NAME      XML, or that XML as JSON if the client accepts JSON
     POST …/messages, an SDK's ReceiveMessage                         the SDK's protocol

@@ -34,13 +34,14 @@ _SERVICE_IDS = {
     "secretsmanager": "Secrets Manager",
     "states": "SFN",
 } | {name: name.upper() for name in ("ec2", "ecr", "ecs", "iam", "kms", "s3", "ses", "ssm")}
-"""By signing name. A service's variable is named after its id, which its requests do not contain."""
+"""AWS's service ids, by the name in a signature. A service's endpoint variable is named after its id, which its
+requests do not contain."""
 _VERSION_2_IDS = {"ses": "SESv2", "apigateway": "ApiGatewayV2"}
 _TARGET_IDS = {
     b"DynamoDBStreams_20120810": "DynamoDB Streams",
     b"AWSCognitoIdentityProviderService": "Cognito Identity Provider",
 }
-"""For calls that are signed with another service's name, or not at all."""
+"""Service ids by the prefix of X-Amz-Target, for calls that are signed with another service's name, or not at all."""
 _KNOWN_IDS = {*_SERVICE_IDS.values(), *_VERSION_2_IDS.values(), *_TARGET_IDS.values()}
 
 
@@ -69,6 +70,7 @@ def _is_for_s3(request: Request, head: Head) -> bool:
 
 
 def explain(service: str) -> str:
+    """Returns the error text, which says how to send this service's calls elsewhere."""
     variable = "AWS_ENDPOINT_URL_" + re.sub("[ -]", "_", service.upper())
     if service not in _KNOWN_IDS:
         variable = f"that service's endpoint variable (probably {variable})"

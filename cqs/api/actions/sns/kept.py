@@ -1,5 +1,9 @@
-"""Serves PeekKeptCopies, RedriveSubscription, PurgeKeptCopies and ListWebhooks. As extensions they are called, and
-fail, in SQS's way. They raise ResourceNotFound, and what `Recovery` raises."""
+"""Serves PeekKeptCopies, RedriveSubscription, PurgeKeptCopies and ListWebhooks. A kept copy is a published message that
+neither its subscriber nor a dead-letter queue took; CQS keeps it so that it can be sent again.
+
+These are CQS's own actions, so they use SQS's protocol and errors. They raise ResourceNotFound, and the errors of
+`Recovery`.
+"""
 
 from __future__ import annotations
 
@@ -68,8 +72,8 @@ async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesReq
 
 
 async def list_webhooks(context: Context, request: shapes.ListWebhooksRequest) -> shapes.ListWebhooksResult:
-    """Lists the webhooks whose problem PeekKeptCopies would tell the caller. That action needs an ARN, which SNS does
-    not list for a pending subscription."""
+    """Lists the topic's webhooks that the caller may inspect, each with its delivery problem, if any. PeekKeptCopies
+    tells that problem too, but needs an ARN, which SNS does not list for a pending subscription."""
     try:
         topic = (await find_topic(replace(context, action="ListSubscriptionsByTopic"), request.topic_arn)).topic
         by_arn = {topic.build_arn(one): one for one in topic.subscriptions if one.is_webhook and not one.is_cancelled}
@@ -87,6 +91,7 @@ async def list_webhooks(context: Context, request: shapes.ListWebhooksRequest) -
 
 
 async def find_recovery(context: Context, arn: str) -> Recovery:
+    """Returns the object that reads, resends and purges the kept copies of the subscription with this ARN."""
     try:
         topic_arn, subscription_id = rules.parse_subscription_arn(arn)
         topic = await topics.find(context.engine, rules.parse_arn(topic_arn))

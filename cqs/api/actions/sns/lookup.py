@@ -1,4 +1,4 @@
-"""Leads from the ARNs and tokens of a request to what its caller may see."""
+"""Finds and authorizes the topic that a request names, and splits the results of SNS's listings into pages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") -> CompiledTopic:
     """Returns the topic of the ARN, after checking that the caller may use the action on it. Raises InvalidParameter,
-    AccessDenied, NotFound (only to who may know that), StoreUnavailable."""
+    AccessDenied, NotFound (only for a caller who may know that), StoreUnavailable."""
     compiled = await context.engine.topics.find(rules.parse_arn(arn, parameter))
     authorize(context.access.mode, context.caller, context.action, arn, compiled.topic if compiled else None)
     if compiled is None:

@@ -44,7 +44,7 @@ async def confirm_subscription(
 ) -> shapes.ConfirmSubscriptionResponse:
     """Confirms a pending webhook by its token. The token is all the permission that it takes, so the caller may be
     anonymous. Only in open mode is it told that a topic does not exist. AuthenticateOnUnsubscribe needs a signature:
-    without one, a POST is refused, and a visit confirms without it."""
+    without one, a POST is refused, and a GET confirms without that option."""
     is_asked = request.authenticate_on_unsubscribe == "true"
     if is_asked and not context.caller.account and context.request.method != b"GET":
         raise MissingAuthenticationToken().hinted("AuthenticateOnUnsubscribe needs a signature.")

@@ -122,8 +122,8 @@ async def _find_resource(context: Context, arn: str) -> Topic:
 
 
 def _is_lenient(context: Context, tags: dict[str, str]) -> bool:
-    """Tells whether a topic with these tags may have what SNS refuses. One that is being imported may: it has the
-    import's tag, or no room for it."""
+    """Returns whether a topic with these tags may have tags or a policy that SNS would refuse. It may on a lenient
+    server, and while it is imported: it then has the import's tag, or no room for that tag."""
     return context.engine.tuning.is_lenient_attributes or UNFINISHED in tags or len(tags) == limits.TAGS_MAX
 
 
