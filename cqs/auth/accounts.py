@@ -116,7 +116,8 @@ USERS_PER_ACCOUNT_MAX = 5_000
 """As in IAM. After each change, every node reads all users."""
 SECRET_LENGTH_MIN, SECRET_LENGTH_MAX = 1, 128
 CHANGES_PER_S, CHANGES_AT_ONCE = 10, 100
-"""Of an account other than the server's own. All changes compete for one version, so a flood would starve the rest."""
+"""The rate and burst of changes that are allowed to an account other than the server's own. All changes compete for one
+version, so a flood would starve the rest."""
 _TRIES_MAX = 10
 
 
@@ -144,8 +145,8 @@ class Accounts:
         home: str = DEFAULT_ACCOUNT,
         require: Callable[[Feature], Awaitable[None]] = require_nothing,
     ) -> None:
-        """`home`: the server's own account, whose administrators manage all others. `require`: the backend's; a
-        change that sets a policy also raises what that raises."""
+        """`home` is the server's own account, whose administrators manage all others. `require` checks that all servers
+        can read a stored feature; a change that sets a policy calls it, and passes on its errors."""
         self._require = require
         self.home = home
         self._store = store
@@ -159,8 +160,9 @@ class Accounts:
         self._pace, self._turns = TokenBuckets(CHANGES_PER_S, CHANGES_AT_ONCE), KeyedLocks()
 
     async def admit(self, account: str) -> Accounts:
-        """Waits until an administrator of this account may make one change, and returns what to make it with. Raises
-        RequestThrottled if another is waiting already."""
+        """Waits until the rate limit lets an administrator of this account make one change. Returns an `Accounts` that
+        changes only what that administrator manages. Raises RequestThrottled if another change of the account is
+        waiting already."""
         if account == self.home:
             return self
         if self._turns[account].locked():
@@ -181,11 +183,12 @@ class Accounts:
         return self._credentials.identities
 
     def get_key_owner(self, key_id: str) -> str:
-        """Returns the name of its user as of the last refresh, also if it is disabled; "" if there is no such key."""
+        """Returns the name of the key's user as of the last refresh, also if it is disabled; "" if there is no such
+        key."""
         return self._credentials.owners.get(key_id, "")
 
     async def read_key_usage(self) -> dict[str, int]:
-        """Returns the time at which each access key last signed a call, as `KeyUsage.read` does."""
+        """Returns the time at which each access key last signed a call, by key id."""
         return await self._credentials.usage.read()
 
     async def check_policy(self, policy: str, account: str) -> list[str]:
@@ -408,8 +411,8 @@ class Accounts:
         return msgspec.structs.replace(key, sealed=self.cipher.encrypt(secret, key.key_id))
 
     async def _check_decryptable(self, is_enabling: Callable[[AccessKey], bool]) -> None:
-        """Keeps other accounts than the server's own from enabling a key that can't be decrypted. A usable key that
-        can't be decrypted stops a start, which is not for another account to bring about."""
+        """Refuses to enable a key that can't be decrypted, except for the server's own account. Such a key keeps the
+        server from starting, which no other account may cause."""
         for key in filter(is_enabling, (await self._store.identities()).keys if self._only else ()):
             if self.read_secret(key.key_id, key.sealed) is None:
                 raise IdentityError(f"The secret of access key {key.key_id!r} can't be decrypted: delete the key.")

@@ -1,4 +1,4 @@
-"""Whether a caller may perform an action on a queue: role and policy together.
+"""Decides whether a caller may perform an action on a queue, from the caller's role and the queue's policy.
 
     queue belongs to  allowed if
     own account       the role includes the action, and no statement denies it

@@ -1,4 +1,4 @@
-"""Access keys in memory: lookups never block, and no key is trusted on knowledge older than the limit.
+"""Caches access keys in memory, so that looking one up never blocks. A cache older than STALE_MS_MAX is not trusted.
 
     store     version 7 ──────── key disabled: version 8
     node A    checks each second ─────┴─► reads all again: the key stops working here
@@ -72,7 +72,7 @@ class Credentials:
         self._stale_ms_max = stale_ms_max
         self._lock = asyncio.Lock()
         self.identities = Identities(version=-1)
-        """As of the last refresh."""
+        """All accounts, users and keys, as of the last refresh."""
         self.owners: dict[str, str] = {}
         """The user's name by the id of each key, usable or not."""
         self.usage = KeyUsage(store, self._read_key_ids)
@@ -84,7 +84,7 @@ class Credentials:
         self._decrypted: dict[str, Credential] = {}
         self._undecryptable: set[str] = set()
         self.trouble = ""
-        """About keys that can't be decrypted, as a sentence."""
+        """A warning about keys that can't be decrypted, or "" if there are none."""
 
     def find(self, key_id: str) -> Credential | None:
         """Returns the key, or None if it is unknown, disabled or belongs to a disabled user. Raises KeysOutdated if the

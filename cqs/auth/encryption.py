@@ -8,8 +8,9 @@ The four bytes identify the master key, so that several can be in use during a r
 encrypts, all of them decrypt. Each record has its own random nonce and is bound to its owner: a record copied to
 another access key does not decrypt. No error text or repr here contains a secret.
 
-The nonce of a newly generated key is a digest of that key, and so just as unique. It marks a key that no other master
-key has ever wrapped: whoever encrypts the key again, with any version, draws a random nonce and so removes the mark.
+A master key also encrypts the random keys that `Cipher.generate_key` makes. The nonce of such a key is a digest of it,
+and so just as unique. That marks a key which no other master key has ever encrypted: whoever encrypts the key again,
+with any version, draws a random nonce and so removes the mark.
 """
 
 from __future__ import annotations
@@ -94,12 +95,12 @@ class Cipher:
             return None
 
     def has_key_of(self, record: bytes) -> bool:
-        """Returns whether it names one of these master keys."""
+        """Returns whether the record names one of these master keys."""
         return record[1 : 1 + _ID_BYTES] in self._ciphers
 
     def is_damaged(self, record: bytes, owner: str) -> bool:
-        """Returns whether one of these master keys encrypted it and it has changed since, even in the master key's
-        id."""
+        """Returns whether one of these master keys encrypted the record and it has changed since, even in the master
+        key's id."""
         if self.has_key_of(record):
             return self.try_decrypt(record, owner) is None
         return any(self.try_decrypt(_FORMAT + key_id + record[1 + _ID_BYTES :], owner) for key_id in self._ciphers)
@@ -109,7 +110,7 @@ class Cipher:
         return [hashlib.blake2b(b"key for " + purpose, key=key, digest_size=KEY_BYTES).digest() for key in self._keys]
 
     def is_current(self, record: bytes) -> bool:
-        """Returns whether it was encrypted with the first master key."""
+        """Returns whether the record was encrypted with the first master key."""
         return record[1 : 1 + _ID_BYTES] == self._current
 
 

@@ -1,4 +1,5 @@
-"""The key ring: the keys that a store holds, each wrapped (encrypted) with a master key.
+"""The key ring: the keys that encrypt messages and the server's secrets. The store holds them, each wrapped (encrypted)
+with a master key. Master keys come from the configuration, which lists several during a rotation, the new one first.
 
     master key ─┬─► data keys ─────► messages
                 └─► sealing keys ──► the server's own secrets: webhooks' passwords, the key that signs notifications
@@ -16,9 +17,9 @@ A secret has the format of `cqs.auth.encryption`, and a message this one:
     │ format 1 │ data key 8 │ tag 16 │ ciphertext │
     └──────────┴────────────┴────────┴────────────┘
 
-Its cipher is AES-256-SIV. It has no nonce that could repeat, and the same text at the same place gives the same bytes.
-Cassandra needs that: it merges two writes of one message column by column. At different places, equal texts look
-unrelated.
+A message is encrypted with AES-256-SIV, and bound to its place, which says where it is stored. That cipher has no nonce
+that could repeat, and the same text at the same place gives the same bytes. Cassandra needs that: it merges two writes
+of one message column by column. At different places, equal texts look unrelated.
 """
 
 from __future__ import annotations
@@ -64,8 +65,8 @@ class Wrapped(NamedTuple):
 
 class KeyRing:
     """Encrypts and decrypts messages and the server's secrets with the keys that this process has read. Without
-    `master` it has none. Belongs to one event loop. Coroutines raise StoreUnavailable; those that write, OutcomeUnknown
-    too."""
+    `master` it has no keys. Belongs to one event loop. Coroutines raise StoreUnavailable; those that write,
+    OutcomeUnknown too."""
 
     def __init__(
         self,
@@ -75,13 +76,13 @@ class KeyRing:
     ) -> None:
         self._store, self.master, self._require = store or MemoryIdentities(), master, require
         self.stored = Identities(version=0)
-        """As last read."""
+        """The identities, which include the wrapped keys, as last read from the store."""
         self.can_encrypt = False
-        """A data key is chosen, and nobody is known to have wrapped it again."""
+        """Whether a data key is chosen, and nobody is known to have wrapped it again."""
         self.head = b""
         """The format and the data key with which new ciphertexts begin."""
         self.find_master_problem: Callable[[], str] = str
-        """Why the next start would have another first master key; "" = it would not."""
+        """Returns why the next start would have another first master key, or "" if it would not."""
         self._data_keys: dict[bytes, AESSIV] = {}
         self._sealing_keys: set[bytes] = set()
         self._chosen: Wrapped | None = None
@@ -122,7 +123,8 @@ class KeyRing:
             self._digest_key = self._digest_key or blake2b(b"digests", key=secret).digest()
 
     async def begin_encrypting(self, now_ms: int) -> None:
-        """Chooses a data key if a stored one may encrypt. Adds only a store's first, which `digest` needs."""
+        """Chooses a stored data key for new messages, if one may encrypt. It adds a key only if there is none at all,
+        because `digest` needs one."""
         self._began_ms = now_ms
         await self.load()
         if key := self._find_encryption_key(list_data_keys(self.stored)):
@@ -158,7 +160,7 @@ class KeyRing:
             raise DecryptionFailed("An encrypted message was changed, or belongs to another place.") from None
 
     def digest(self, text: str) -> str:
-        """Returns a digest that takes the store's oldest data key to compute. Only if `has_data_keys`."""
+        """Returns a digest of the text, keyed by the store's oldest data key. Call it only if `has_data_keys`."""
         return blake2b(text.encode(), key=self._digest_key, digest_size=32).hexdigest()
 
     async def seal(self, secret: str, owner: str) -> bytes:
@@ -189,8 +191,9 @@ class KeyRing:
         return None
 
     async def check_rewrap(self) -> None:
-        """Raises IdentityError or DecryptionFailed unless the first master key alone would do after `rewrap`. Some
-        sealing keys may stay locked: a server that had lost its master key has added another."""
+        """Checks that after `rewrap` the server would need only the first master key. Raises IdentityError or
+        DecryptionFailed. Some sealing keys may stay undecryptable, if a server lost its master key and then added a new
+        sealing key."""
         assert self.master is not None
         if problem := self.find_master_problem():
             raise IdentityError(f"Nothing was done. {problem}")
@@ -261,14 +264,14 @@ class KeyRing:
 
 
 def retire_keys(master: Cipher, stored: Identities) -> list[Record]:
-    """Returns the records with which these keys only decrypt. For a restore: another master key may have wrapped them
-    since the backup was made."""
+    """Returns the records to save so that the stored keys still decrypt, but no longer encrypt. A restore needs that,
+    since another master key may have wrapped them after the backup was made."""
     new = {key.record: master.encrypt_again(*key) for key in list_data_keys(stored) + list_sealing_keys(stored)}
     return _replace_keys(stored, new)
 
 
 def _replace_keys(stored: Identities, new: dict[bytes, bytes]) -> list[Record]:
-    """Returns the records to save. `new`: by a stored key's bytes, those that replace them."""
+    """Returns the records to save. `new` maps a stored key's bytes to the bytes that replace them."""
     records: list[Record] = [replace(one, sealed=new[one.sealed]) for one in stored.data_keys if one.sealed in new]
     if new.keys() & set(wrapped := stored.sealing_keys.wrapped):
         records.append(RewrappedKeys(tuple(new.get(one, one) for one in wrapped)))

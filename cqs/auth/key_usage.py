@@ -1,4 +1,4 @@
-"""When each access key last signed a call.
+"""Records when each access key last signed a call.
 
 A call only notes the time in memory. The times are saved once a minute and at a stop, apart from the keys and their
 version, so that no server reads all users again because of them, and no save can undo a change of a key. After a crash,
@@ -30,7 +30,7 @@ class KeyUsage:
         self._store = store
         self._read_key_ids = read_key_ids
         self.unsaved_ms: dict[str, int] = {}
-        """By key id. Whoever has verified a signature writes to it."""
+        """The times of last use that are not saved yet, by key id. Whoever has verified a signature writes to it."""
 
     async def read(self) -> dict[str, int]:
         """Returns the times of last use, by key id. A time before a key's creation is of a deleted key with the same

@@ -48,7 +48,7 @@ class Passwords:
         return is_right and bool(stored)
 
     def is_outdated(self, stored: str) -> bool:
-        """Returns whether it was made with cost parameters other than today's."""
+        """Returns whether the hash was made with cost parameters other than today's."""
         return self._hasher.check_needs_rehash(stored)
 
     def _verify(self, stored: str, password: str) -> bool:
@@ -59,7 +59,7 @@ class Passwords:
 
 
 def is_unicode(text: str) -> bool:
-    """Returns whether it can be encoded; not if it was read from bytes that are not UTF-8."""
+    """Returns whether the text can be encoded as UTF-8. Text that was read from invalid bytes can't."""
     try:
         text.encode()
     except UnicodeEncodeError:

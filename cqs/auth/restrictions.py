@@ -1,4 +1,5 @@
-"""What a restricted user may do: one that has a policy of its own. Its role and the resource's policy apply as well.
+"""Authorizes the calls of a restricted user, which is a user with a policy of its own. The user's role and the policy
+of the queue or topic apply as well.
 
     its policy    the resource's policy, in enforced mode     own account   another account
     denies        anything                                    refused       refused
@@ -23,15 +24,15 @@ from cqs.identity import Caller
 
 
 def authorize_identity(caller: Caller, action: str, arn: str, resource_policy: str = "") -> None:
-    """Checks that the caller's policy admits the action on this queue or topic. `resource_policy`: only if it is in
-    force. Raises AccessDenied."""
+    """Checks that the caller's policy admits the action on this queue or topic. Pass `resource_policy` only if the
+    server enforces it. Raises AccessDenied."""
     if caller.policy:
         explain(caller, action, arn, resource_policy)
 
 
 def explain(caller: Caller, action: str, arn: str, resource_policy: str = "") -> list[tuple[str, int]]:
-    """Checks a restricted caller as `authorize_identity` does. Returns each permission that it takes, with the number
-    of the statement that allows it; 0 = the resource's policy does."""
+    """Checks a restricted caller as `authorize_identity` does. Returns each permission that the action needs, with the
+    number of the statement that allows it, or 0 if the resource's policy does."""
     _, _, service, _, account, *_ = arn.split(":")
     policy, needed = identity.read_stored(caller.policy), list_needed(action, service)
     if not needed or not all(one.startswith(service) for one in needed):
@@ -83,14 +84,15 @@ def authorize_removing(caller: Caller, arn: str, policy: str, label: str) -> Non
 
 
 def refuse(caller: Caller, permission: str, arn: str, why: str) -> AccessDenied:
+    """Builds the error for a refused permission, in AWS's words."""
     return AccessDenied(
         f"User: {caller.arn} is not authorized to perform: {_spell(permission)} on resource: {arn} {why}"
     )
 
 
 def _authorize_granting(caller: Caller, arn: str, patterns: Iterable[Glob], *, is_negated: bool) -> None:
-    """Checks that the caller may grant the matching actions. It may allow only what its own policy allows it always, or
-    a right that has a condition could lose that."""
+    """Checks that the caller may grant the matching actions. It may grant only rights that its own policy gives it
+    without a condition; otherwise a grant could bypass the condition."""
     service, own = arn.split(":")[2], identity.read_stored(caller.policy)
     for name, row in AWS_ACTIONS[service].items():
         is_granted = any(one.matches(f"{service}:{name.lower()}") for one in patterns) is not is_negated

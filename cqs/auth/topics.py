@@ -75,9 +75,9 @@ def authorize_endpoint(mode: Mode, caller: Caller, action: str, queue_arn: str) 
 
 
 def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subscription: Subscription) -> None:
-    """Checks that the caller may use the action on what a subscriber has refused. That takes the subscriber's account,
-    and that it could subscribe today: else it would read here what a changed mode withholds from its queue. Raises
-    AccessDenied."""
+    """Checks that the caller may use the action on the messages that a subscriber has refused. The caller must be in
+    the subscriber's account, and be allowed to subscribe today. Otherwise it could read messages here that a changed
+    mode withholds from its queue. Raises AccessDenied."""
     authorize_role(mode, caller, action, topic.arn)
     if subscription.is_queue:
         authorize_endpoint(mode, caller, action, subscription.endpoint)

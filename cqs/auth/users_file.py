@@ -38,7 +38,7 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
 
     name: str
     account: str = ""
-    """For a new user, "" = the server's own account."""
+    """The user's account id. For a new user, "" means the server's own account."""
     role: Role = Role.OPERATOR
     password: str = ""
     password_hash: str = ""

@@ -1,4 +1,5 @@
-"""Applies a users file to the store, by a three-way merge with what the file said last time (`Declarations`).
+"""Applies the users file, in which an operator declares users and access keys, to the store. The console and commands
+change those too, so this is a three-way merge with what the file said last time (`Declarations`).
 
     file, against last time    store
     ───────────────────────    ─────
@@ -59,7 +60,8 @@ from cqs.identity import (
 from cqs.store.identity import Record, is_user_of
 
 CLOCK_SKEW_MS_MAX = 60_000
-"""A remembered time that is further in the future came from a wrong clock, and holds up no edit."""
+"""How far in the future a file's remembered time may lie. A later time came from a wrong clock, and holds up no
+edit."""
 _TRIES_MAX = 10
 _MAKE_EQUAL = "edit the file, or change the user in the console or with `cqs user`"
 D = TypeVar("D", bound=Declaration)
@@ -69,8 +71,8 @@ R = TypeVar("R", User, AccessKey)
 @dataclass(frozen=True, slots=True)
 class UsersFile:
     """Describes a file to apply. `origin` names it in errors; `changed_ms` is when it last changed on this machine.
-    `is_shared` means that other nodes apply theirs to the same store. `is_disabling` means that what has left it is
-    disabled."""
+    `is_shared` means that other nodes apply their files to the same store. `is_disabling` means that users and keys
+    that have left the file are disabled."""
 
     declared: Declared
     origin: str
@@ -111,8 +113,8 @@ async def apply(accounts: Accounts, file: UsersFile) -> list[Difference]:
 
 
 class _Merge:
-    """Works out, without writing, what one file makes of one state of the store. `hashes` is kept from one try to the
-    next, which then takes too little time to lose against every other change."""
+    """Merges one file with one state of the store, without writing. `hashes` keeps the slow password hashes between
+    tries, so that a retry does not lose every race with other changes."""
 
     def __init__(
         self, accounts: Accounts, file: UsersFile, stored: Identities, hashes: dict[tuple[str, str], str]
@@ -153,6 +155,7 @@ class _Merge:
             raise ConfigError(f"{place}: {error}") from error
 
     async def compare_passwords(self) -> None:
+        """Adds a difference for each user whose stored password is not the file's."""
         for one, user in self._other_passwords:
             if not (one.password and await self._accounts.passwords.is_right(user.password_hash, one.password)):
                 self._differ(f"the password of user {one.name} is not as the file says", _MAKE_EQUAL)
@@ -323,8 +326,8 @@ class _Merge:
         return self._is_in(self._declared_users[last.user], key.user) or (len(secrets) == 1 and None not in secrets)
 
     def _remove_user(self, name: str) -> None:
-        """Handles a user that has left the file. In another account than the entry's, only a user that logs in with the
-        file's password is the file's."""
+        """Handles a user that has left the file. A user of that name in another account counts as the declared user
+        only if it has the file's password."""
         last, user = self._declared_users[name], self._users.get(name)
         if not (self._is_in(last, name) or (user and user.password_hash and user.password_hash == last.password_hash)):
             user = None

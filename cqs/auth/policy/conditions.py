@@ -106,13 +106,13 @@ KEYS = dict(
         _key("sns:Endpoint", {Kind.ARN, Kind.STRING}, lambda caller: caller.circumstances.endpoint),
     )
 )
-"""By lower-case name: keys are case-insensitive."""
+"""The condition keys that CQS evaluates, by lower-case name, since keys are case-insensitive."""
 SUBSCRIBE_KEYS = frozenset({"sns:protocol", "sns:endpoint"})
-"""Only a Subscribe has these, and what counts as one."""
+"""The keys that only Subscribe has, and the actions that are authorized as Subscribe."""
 SERVICE_KEYS = frozenset({"aws:sourcearn", "aws:sourceaccount", "aws:sourceowner", "aws:principalservicename"})
-"""Only a topic's delivery has these."""
+"""The keys that only a topic's delivery to a queue has."""
 UNEVALUATED_KEYS = frozenset({"aws:principaltype", "aws:requestedregion", "aws:resourceaccount"})
-"""On AWS no request lacks these, so taking them for absent would void a Deny."""
+"""Keys that CQS can't evaluate, but that every request has on AWS. Treating them as absent would void a Deny."""
 
 
 RESULTS_CACHED_MAX, CACHED_LENGTH_MAX = 64, 256
@@ -140,6 +140,7 @@ class Condition:
     operator: Operator | None
     values: tuple[Value, ...]
     holds_without: bool
+    """Whether the condition holds for a request that lacks the key."""
     _known: dict[str | None, bool] = field(default_factory=dict, compare=False, repr=False)
     """Results for values in requests: clients send the same values again, as do requests within one second."""
 
@@ -313,4 +314,4 @@ OPERATORS = {
         Operator("ArnNotLike", Kind.ARN, _read_arn_pattern, str, _is_arn_like, True),
     )
 }
-"""Without Null, which only tests whether the key is present."""
+"""The operators by name, except Null, which only tests whether the key is present."""

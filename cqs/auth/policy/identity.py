@@ -1,9 +1,10 @@
-"""A user's policy: IAM's identity-based documents, and the short forms that stand for one.
+"""Builds and parses the policy that restricts a user. It is given as IAM's identity-based documents, or in short forms
+such as `send = ["orders"]`, which expand to statements.
 
-It has the grammar of a queue's policy, without principals. Unlike that, it is refused if any part can't be evaluated or
-would have no effect. What is about other services, such as S3, matches no call. It is left out if the policy would
-otherwise be refused, here or by 0.5.0. Any other policy is stored as given, since all versions must make the same text
-of a users file, or they would take it for edited.
+It has the grammar of a queue's policy, without principals. Unlike a queue's policy, it is refused if any part can't be
+evaluated or would have no effect. Parts about other services, such as S3, match no call. They are left out if the
+policy would otherwise be refused, here or by 0.5.0. Any other policy is stored as given, since all versions must make
+the same text of a users file, or they would take it for edited.
 
 A queue's or topic's name is unique in all regions, and its ARN keeps the region that it was created with. So a
 resource that takes rights away (Resource in a Deny, NotResource in an Allow) counts in every region.
@@ -30,7 +31,8 @@ from cqs.features import IDENTITY_POLICIES, POLICY_CONDITIONS, Feature
 
 T = TypeVar("T")
 SIZE_MAX = 10_240
-"""Characters without white space. After each change of any user, every server reads all policies."""
+"""The most characters of a policy, without white space. After each change of any user, every server reads all
+policies."""
 SHORT_FORMS = {
     "send": "Send to these queues.",
     "receive": "Receive and delete messages of these queues.",
@@ -49,6 +51,7 @@ _BOTH_ACCOUNTS = (
 )
 _ALLOWING_NOTHING: parser.Json = {"Sid": "OnlyOtherServices", "Effect": "Allow", "NotAction": "*", "Resource": "*"}
 UNREADABLE = Policy((Statement(False, (parser.EVERYBODY,), (Glob("*"),), (Glob("*"),)),))
+"""Stands in for a stored policy that can't be parsed, and denies everything."""
 
 
 def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str:
@@ -130,7 +133,7 @@ def _parse(text: str) -> Policy:
 
 
 def _convert_each(convert: Callable[[parser.Json], T], statements: Sequence[parser.Json | None]) -> Iterator[T]:
-    """Adds the statement's number to a ValueError."""
+    """Converts each statement, and adds its number to any ValueError."""
     for number, raw in enumerate(statements, 1):
         try:
             if raw is not None:

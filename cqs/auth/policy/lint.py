@@ -1,5 +1,5 @@
-"""Finds each Deny that can never match, as a whole or for something that it names. AWS accepts those, and so does CQS,
-but its author believes in a protection that is not there. The warnings are safe to print."""
+"""Warns of a policy's Deny statements that can never match, wholly or in part. AWS and CQS accept such a statement, but
+its author believes in a protection that is not there. The warnings are safe to print."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ _NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
 
 
 def check_user_policy(text: str, own_account: str, accounts: Collection[str] | None) -> list[str]:
-    """Returns the warnings about a user's policy. `accounts` has all of the server's, or is None if the reader may not
-    learn which exist."""
+    """Returns the warnings about a user's policy. `accounts` has the ids of all accounts, or is None if the reader may
+    not learn which exist."""
     if not text:
         return []
     policy = identity.read_stored(text)
@@ -82,7 +82,8 @@ def _check_user_deny(deny: Statement, raw: parser.Json) -> Iterator[str]:
 
 
 def _suits(resource: Glob, permission: str) -> bool:
-    """Returns whether the pattern may match an ARN on which this is asked. That of a listing has the name `*`."""
+    """Returns whether the pattern may match an ARN on which this permission is checked. A listing is checked on an ARN
+    with the name `*`."""
     parts = resource.text.split(":")
     if len(parts) > 2 and not Glob(parts[2]).matches(permission[:3]):
         return len(parts) < 6 and "*" in parts[1] + parts[2]
@@ -119,8 +120,8 @@ def _can_call(principal: Principal, known: Collection[str] | None) -> bool:
 
 
 def _check_conditions(deny: Statement, denied: Collection[str], *, is_for_topics: bool) -> Iterator[str]:
-    """Yields a warning for each condition that fails because no such request has its key. `is_for_topics` means that it
-    covers what topics deliver."""
+    """Yields a warning for each condition that fails because no such request has its key. `is_for_topics` means that
+    the Deny covers what topics deliver."""
     present = set(KEYS).difference(
         () if is_for_topics else SERVICE_KEYS, () if "sns:subscribe" in denied else SUBSCRIBE_KEYS
     )

@@ -62,12 +62,14 @@ class Statement:
     is_not_resource: bool = False
     sid: str = ""
     is_own_account: bool | None = None
-    """It applies only to resources of the caller's account, or only to those of others; None = to both."""
+    """True limits the statement to resources of the caller's account, and False to those of other accounts. None sets
+    no limit."""
 
     def names_action(self, action: str) -> bool:
         return any([pattern.matches(action) for pattern in self.actions]) is not self.is_not_action
 
     def names(self, caller: Caller) -> bool:
+        """Returns whether the statement's Principal or NotPrincipal takes in the caller."""
         return any([one.covers(caller) for one in self.principals]) is not self.is_not_principal
 
     def matches(self, caller: Caller, permission: str, resource: str) -> bool:

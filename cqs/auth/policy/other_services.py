@@ -1,4 +1,4 @@
-"""Takes out of a user's statement what is about services that CQS lacks, such as S3. That changes no decision."""
+"""Removes the services that CQS lacks, such as S3, from a statement of a user's policy. That changes no decision."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ MISSING_SNS_ACTION = re.compile(r"sns:.*(sms|platform|endpoint|phonenumber|origi
 _MISSING_SNS_VERBS = ("sns:check", "sns:opt", "sns:put", "sns:verify")
 _SERVICE = {"Action": re.compile(r"([a-z0-9-]+):.+"), "Resource": re.compile(r"arn:[^:]+:([a-z0-9-]+):.*")}
 _SHORT_ARN = re.compile(r"arn:[^:*?]*[*?][^:]*(:[^:]+){2,3}")
-"""Its first wildcard may span several fields, so that what follows is no service: `arn:*:us-east-1:*`."""
+"""Matches a shortened ARN such as `arn:*:us-east-1:*`. Its first wildcard may span several fields, so the next field
+need not be a service."""
 
 
 def prune(statement: parser.Json) -> parser.Json | None:
-    """Returns the statement without the actions and resources of other services, or None if nothing is left. What is
-    malformed stays, to be refused; so does a Deny that pairs SQS or SNS with another service, to be warned of. Raises
-    ValueError."""
+    """Returns the statement without the actions and resources of other services, or None if nothing is left. Malformed
+    parts stay, so that the parser refuses them. A Deny that pairs SQS or SNS with another service stays too, so that it
+    gets a warning. Raises ValueError."""
     pruned = dict(statement)
     for name in _SERVICE:
         given = parser.list_texts(parser.get_member(statement, name), name)
