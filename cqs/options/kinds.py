@@ -1,4 +1,5 @@
-"""The kinds of values that an option can have: how a text is read and written, and what is allowed."""
+"""The kinds of value that a queue's attribute or `cqs:` tag can have, such as a number or a choice. A kind parses and
+writes the value's text, and says what is allowed."""
 
 from __future__ import annotations
 
@@ -10,9 +11,10 @@ SECONDS = "seconds"
 
 
 class Kind(NamedTuple):
-    """Describes how an option's value is parsed, written and explained. `allowed` completes "It is …". `read` returns
-    None for an invalid text, except that JSON raises errors of its own. `refusal` replaces the usual reason, and may
-    hold `{name}`. A number has a `unit`, and a choice has `labels`, which are what the console calls its values."""
+    """Describes how an option's value is parsed, written and explained. `allowed` describes the valid values, such as
+    "true or false". `read` returns None for an invalid text, except that JSON raises errors of its own. `refusal`
+    replaces the usual reason, and may hold `{name}`. A number has a `unit`, and a choice has `labels`, which are what
+    the console calls its values."""
 
     allowed: str
     read: Callable[[str], Any]
@@ -47,10 +49,12 @@ def duration(low_s: int, high_s: int) -> Kind:
 
 
 def threshold(high: int, unit: str) -> Kind:
+    """Returns the kind for whole numbers from 1 to `high`, written without leading zeros."""
     return number(1, high, unit, digits="[1-9][0-9]{0,11}")._replace(refusal="")
 
 
 def quota(low: int, high: int, unit: str) -> Kind:
+    """Returns the kind for a pool's limit from `low` to `high`, where 0 means no limit."""
     refusal = f"{{name}} is a whole number from {low} to {high}{'' if low else '; 0 means no limit'}."
     return number(low, high, unit, digits="[0-9]{1,256}")._replace(refusal=refusal)
 

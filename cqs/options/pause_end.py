@@ -10,7 +10,7 @@ _WORDS = {"true": UNTIL_RESUMED, "false": 0}
 
 
 def read_pause_end(text: str) -> int | None:
-    """Returns `Queue.paused_until_ms` for this text, or None if it is invalid. A time must name its zone."""
+    """Returns `Queue.paused_until_ms` for this text, or None if it is invalid. A time must name its time zone."""
     if text in _WORDS:
         return _WORDS[text]
     try:

@@ -1,4 +1,5 @@
-"""The JSON texts of RedrivePolicy and RedriveAllowPolicy; "" removes either."""
+"""Parses and writes the JSON of the queue attributes RedrivePolicy and RedriveAllowPolicy. An empty text removes the
+policy."""
 
 from __future__ import annotations
 

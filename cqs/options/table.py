@@ -1,5 +1,6 @@
-"""One row for each option of a queue. The API, the console's form, the commands, the reader of templates and
-docs/reference/queue-options.md derive from it. Rules between options are functions in `cqs.service`."""
+"""The table of a queue's options, with one row for each SQS attribute and each `cqs:` tag. The API, the console's form,
+the commands, the reader of templates and docs/reference/queue-options.md derive from it. Rules between options are
+functions in `cqs.service`."""
 
 from __future__ import annotations
 
@@ -34,8 +35,9 @@ class Fits(StrEnum):
 
 @dataclass(frozen=True)
 class Option:
-    """Describes one option of a queue. For an attribute, `field` names its field in `Settings`. For a tag, it names one
-    in `Pool` if the tag fits POOLS or in `Sla` if it fits AUTOSCALED, and is "" if code asks the row for its value."""
+    """Describes one option of a queue. `field` names the field that holds its value: in `Settings` for an attribute, in
+    `Pool` for a pool's tag, and in `Sla` for a tag of the autoscaler. It is "" for a tag that code reads through this
+    row."""
 
     name: str
     field: str
@@ -67,8 +69,8 @@ class Tag(Option):
     """Describes an option of CQS's own, which is set as a `cqs:` tag so that any SDK can set it."""
 
     def find(self, tags: Mapping[str, str]) -> Any:
-        """Returns this tag's parsed value, or None if it is missing or invalid, as one can be that a strict or an older
-        server stored."""
+        """Returns this tag's parsed value, or None if it is missing or invalid. A strict or an older server may have
+        stored an invalid value."""
         return self.kind.read(tags[self.name]) if self.name in tags else None
 
     def parse(self, tags: Mapping[str, str]) -> Any:
@@ -166,6 +168,6 @@ _TAGS = (
 TAGS = {one.name: one for one in _TAGS}
 BY_FIELD = {one.field: one for one in ATTRIBUTES.values()}
 FIFO_SWITCHES = [name for name, one in ATTRIBUTES.items() if one.fits is Fits.FIFO and one.kind is SWITCH]
-"""To a standard queue, SQS calls these unknown, even if they are off."""
+"""The boolean attributes of FIFO queues. On a standard queue, SQS calls them unknown even if they are false."""
 POOL_TAGS = [one for one in TAGS.values() if one.fits is Fits.POOLS]
 AUTOSCALER_TAGS = {name: one for name, one in TAGS.items() if one.fits is Fits.AUTOSCALED}
