@@ -1,3 +1,5 @@
-"""SNS's filter policies: parsed once (`parser`), matched against a message's attributes or body (`pattern`,
-`conditions`, `documents`), and indexed so that a message meets few policies that it does not match (`index`). Lambda's
-filters (`event_patterns`) share most conditions. Pure."""
+"""SNS's filter policies, which choose the messages that a subscription gets. The package performs no I/O.
+
+`parser` parses a policy once. `pattern`, `conditions` and `documents` match it against a message's attributes or body.
+`index` skips most policies that can't match. Lambda's filters (`event_patterns`) share most conditions.
+"""

@@ -1,4 +1,5 @@
-"""The elements of a policy's arrays, each a test of one scalar: `"red"`, `{"prefix": "r"}`, `{"numeric": [">", 0]}`."""
+"""Parses the conditions of an SNS filter policy. A condition is an element of one of the policy's arrays, and tests one
+JSON scalar of a message: `"red"`, `{"prefix": "r"}`, `{"numeric": [">", 0]}`."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from cqs.filters.documents import Scalar
 
 NUMBER_MAX, NUMBER_DECIMALS = 1e9, 5
 WILDCARDS_MAX = 3
-"""In one pattern."""
+"""The most wildcards in one pattern."""
 
 
 class Part(Enum):
@@ -28,7 +29,8 @@ class Part(Enum):
 
 
 class Projection(NamedTuple):
-    """Turns a scalar into a key. `length` is that of a prefix or suffix."""
+    """Turns a scalar into the key by which an index looks up conditions, such as its first three characters. `length`
+    is the length of a prefix or suffix."""
 
     part: Part
     length: int = 0
@@ -49,8 +51,8 @@ class Projection(NamedTuple):
 
 
 class Condition(NamedTuple):
-    """Tests one scalar of a message. A scalar that passes `test` has `key` under `projection`; so an index finds the
-    condition by that key. `points` count towards SNS's limit on wildcards."""
+    """Tests one scalar of a message. `projection` turns every scalar that passes `test` into `key`, so an index finds
+    the condition by that key. `points` count towards SNS's limit on wildcards."""
 
     test: Callable[[Scalar], bool]
     projection: Projection = Projection(Part.NONE)
@@ -84,8 +86,8 @@ def parse(element: object, operators: Operators | None = None) -> Condition:
 
 
 def is_alternative(value: object) -> bool:
-    """Returns whether the value can be a branch of `$or`: an object without operators. If one can't, `$or` is a key
-    like any other."""
+    """Returns whether the value can be a branch of `$or`: an object without operators. If any element of its array
+    can't, `$or` is a key like any other."""
     return isinstance(value, dict) and OPERATORS.keys().isdisjoint(value)
 
 

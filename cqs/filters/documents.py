@@ -1,4 +1,4 @@
-"""What a filter policy is matched against: a message's attributes or its body, as a JSON object."""
+"""Converts a message's attributes or body into a document: the JSON object that a filter policy is matched against."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 from cqs.message import Attribute
 
 DEPTH_MAX = 32
-"""Of objects and arrays, in a body and in a policy."""
+"""The deepest nesting of objects and arrays, in a body and in a policy."""
 
 Document = dict[str, object]
 Scalar = str | int | float | bool | None

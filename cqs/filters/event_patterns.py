@@ -1,5 +1,5 @@
-"""EventBridge's event patterns, by which Lambda filters. They look like filter policies, but have none of their limits,
-round no number, and take null and "" for values that exist.
+"""Parses and matches EventBridge's event patterns, with which a Lambda trigger filters messages. They look like SNS's
+filter policies, but have none of their limits, round no number, and count null and "" as values that exist.
 
 A pattern stands for rules, one for each choice among its `$or`s. A rule gives conditions for fields, which are named by
 their dotted paths. The fields that satisfy a rule must not come from different elements of one array.
@@ -22,9 +22,9 @@ from cqs.filters.conditions import ABSENT, Condition
 from cqs.filters.documents import Scalar
 
 RULES_MAX = 1_000
-"""Of one pattern."""
+"""The most rules that one pattern may stand for."""
 STEPS_MAX = 2_000_000
-"""Of matching one rule."""
+"""The most steps that matching one rule may take."""
 
 Rule = dict[str, Sequence[Condition]]
 _Place = tuple[tuple[int, int], ...]

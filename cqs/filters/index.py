@@ -1,8 +1,10 @@
-"""Finds the patterns that match a document without trying all of them: an inverted index.
+"""An inverted index that finds the filter policies (patterns) which match a message's attributes or body (a document),
+without trying all of them.
 
-Each pattern is filed under terms of which a matching document must have one. A term is a path and the key of a scalar
-there: the scalar itself, a prefix, a suffix, or just the fact that there is one. Of a pattern's leaves the one is filed
-whose terms the fewest others share. A document looks up its terms, and only the patterns found are tried.
+Each pattern is filed under some terms, and a matching document must have at least one of them. A term is a path and the
+key of a scalar there: the scalar itself, a prefix, a suffix, or just the fact that there is one. If a pattern tests
+several fields, it is filed under the field with the rarest terms. A document looks up its terms, and only the patterns
+found are tried.
 """
 
 from __future__ import annotations
@@ -24,9 +26,10 @@ class PatternIndex:
     def __init__(self, patterns: Mapping[int, Pattern]) -> None:
         self._patterns = patterns
         self._unfiled: list[int] = []
-        """Those that a document may match by what it lacks."""
+        """The patterns that are always tried, because a document may match them by lacking a field."""
         self._filed: dict[str, dict[tuple[_Path, Projection], dict[Hashable, list[int]]]] = {}
-        """By the path's first name, so that names which a document lacks cost nothing."""
+        """The patterns' numbers by term. Terms are grouped by the path's first name, so that names which a document
+        lacks cost nothing."""
         shares = Counter(term for pattern in patterns.values() for term in _list_terms(pattern, ()))
         for number, pattern in patterns.items():
             terms = _choose_terms(pattern, (), shares)

@@ -1,4 +1,4 @@
-"""Parses a filter policy, with SNS's limits and texts."""
+"""Parses a subscription's filter policy, with SNS's limits and error texts."""
 
 from __future__ import annotations
 
@@ -14,11 +14,12 @@ from cqs.filters.pattern import Pattern
 
 SIZE_MAX = 262_144
 KEYS_MAX = 5
-"""Leaves that a message must match together."""
+"""The most leaves (keys with an array of conditions) that a message may have to match together."""
 COMBINATIONS_MAX = 150
 WILDCARD_POINTS_MAX = 100
 CACHED_CHARACTERS_MAX = 1 << 20
-"""Of the policies that are cached, so that a topic that changes need not parse its others again."""
+"""The total length of the cached policies. The cache spares a changed topic from parsing its unchanged policies
+again."""
 REASON_MAX = 200
 """Characters of an error's reason, which may quote the policy."""
 

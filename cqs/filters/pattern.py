@@ -23,8 +23,8 @@ class Pattern:
     alternatives: Sequence[Pattern]
 
     def matches(self, value: object) -> bool:
-        """Returns whether the value satisfies all leaves, all children, and one alternative if there are any. What is
-        no object, and no array with one, counts as an empty object."""
+        """Returns whether the value satisfies all leaves, all children, and one alternative if there are any. A value
+        that is neither an object nor an array with an object counts as an empty object."""
         if isinstance(value, list):
             return any(map(self.matches, [one for one in value if one and isinstance(one, dict | list)] or [{}]))
         members = value if isinstance(value, dict) else {}
