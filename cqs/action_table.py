@@ -1,4 +1,5 @@
-"""What the server, the client and the console know of each API action: one row each, with the columns of `Action`.
+"""The table of API actions, from which the server, the client and the console learn how to treat each action. An action
+has one row, whose columns are the fields of `Action`.
 
 No column has a default, and nothing follows from a name. A row that lacks a cell, or has an unknown word, fails the
 import. `cqs.api.operations` joins each row with its code.
@@ -18,41 +19,45 @@ class Action(msgspec.Struct, frozen=True):
 
     name: str
     permissions: tuple[str, ...]
-    """What a policy must admit; `own` is the action's name. With only another action's name, it is a form of that
-    action, as a batch is. One that shows a body without receiving it, or copies it, needs ReceiveMessage too."""
+    """The permissions that a policy must admit; in the table, `own` stands for the action's name. A variant of another
+    action, such as a batch, has only that action's name. An action that copies a body, or shows it without receiving
+    it, needs ReceiveMessage too."""
     resource: Literal[
         "queue", "new_queue", "topic", "new_topic", "subscription", "user", "account", "server", "token", "none"
     ]
-    """What it is authorized on; its code checks any further queue or topic that it uses. `new_…`: one that the call
-    names and that need not exist. `user`: users and keys. `account`: the caller's, as a whole. `server`: only users of
-    the server's own account may call it. `token`: one in the request takes the place of a signature. `none`: whoever
-    is authenticated may call it."""
+    """The resource on which the call is authorized; the action's code checks any further queue or topic. A `new_…`
+    resource need not exist. `user` means users and keys, and `account` the caller's whole account. `server` admits only
+    users of the server's own account. With `token`, a token in the request takes the place of a signature. `none`
+    admits any authenticated caller."""
     role: Role
-    """The least that includes it. A receive is not read-only: it hides messages and counts."""
+    """The lowest role that may call the action. A receive is not read-only: it hides messages and counts."""
     is_grantable: bool
     """Whether the resource's policy can allow it to another account."""
     admission: Literal["urgent", "poll", "page", "size"]
-    """What it reserves: see `cqs.api.admission`. A `poll` is also dropped when its client leaves."""
+    """The memory that the call reserves: none if it is `urgent`, room for the messages of a `poll` or a `page`, or its
+    request's `size` (`cqs.api.admission`). A `poll` is also dropped when its client leaves."""
     effect: Literal["read", "atomic", "partial", "logged"]
-    """`read`: it changes nothing. `atomic` and `partial`: the traffic of messages, which the event journal records.
-    `logged`: the change log records it. After StoreUnavailable or Deposed, only the first two surely had no effect,
-    so a server of a pair passes only those on."""
+    """The kind of change that the action makes. A `read` changes nothing. `atomic` and `partial` actions change
+    messages, which the event journal records. The change log records `logged` actions. After StoreUnavailable or
+    Deposed, only `read` and `atomic` calls surely had no effect, so a server of a pair forwards no others."""
     creates_queue: bool
     """Whether it creates its queue, if that is missing and `auto_create` is on."""
     repeat: Literal["always", "fifo", "commands", "never"]
-    """Whether a client may repeat a call in doubt. `fifo`: on a FIFO queue, which drops the second copy. `commands`:
-    only the `cqs` commands may, whose calls it does not harm: they cancel by id, and a queue has one move task at a
-    time. What a lost receive has taken returns after its visibility timeout."""
+    """Whether a client may repeat a call whose outcome it does not know. `fifo` allows that on a FIFO queue, which
+    drops the second copy. `commands` allows it only to the `cqs` commands, for which it is harmless: they cancel by id,
+    and a queue has one move task at a time. The messages of a lost receive return after their visibility timeout."""
     route: Literal["send", "queue", "none"]
-    """Whether a zero-hop client calls the node for its sends, that for the queue, or the endpoint. The last is for
-    actions that are rare, concern the node called, or return URLs with its host."""
+    """Where a client that bypasses the load balancer (zero hop) sends the call: to its node for sends, to the queue's
+    node, or with `none` to the configured endpoint. `none` is for actions that are rare, concern the node called, or
+    return URLs with its host."""
     short_form: Literal["send", "receive", "create", "publish", "find", "list", "none"]
-    """The short form of a user's policy, such as `--send`, that names it. Every form of its service names those with
-    `find` for its resources, and that with `list` for all. These cells and their order make a stored text, on which
-    all versions must agree, so a new row has `none`."""
+    """The shorthand for a user's policy, such as `--send`, that allows this action. Every shorthand also allows its
+    service's `find` actions on its own resources, and the `list` action on all. These cells and their order make a
+    stored text, on which all versions must agree, so a new row has `none`."""
     user_policy: str
-    """What a user's policy, which names only AWS's actions, must allow. `same`: its `permission`. An extension has the
-    actions that it counts as, joined by `+`. `exempt`: the policy has no say. `refused`: no policy can allow it."""
+    """The AWS actions that a user's own policy must allow, since it can name no others. `same` means this row's
+    `permission`. An extension lists the actions that it counts as, joined by `+`. `exempt` means that the policy is not
+    asked, and `refused` that no policy can allow the action."""
 
     @property
     def permission(self) -> str:
@@ -146,7 +151,7 @@ SetKeyEnabled       own                          user         administrator no  
 DropKey             own                          user         administrator no    size   logged  no     never    none  none  refused
 ResealKeys          own                          server       administrator no    size   logged  no     never    none  none  refused
 """)  # noqa: E501
-"""CQS's own, which are called as actions of SQS."""
+"""The actions that CQS adds. Clients call them as if they were actions of SQS."""
 SQS = _OF_AWS | EXTENSIONS
 SNS = parse_table("""
 action                    permission resource     role      grant admit effect  create repeat   route short   user_policy
@@ -175,9 +180,11 @@ action            permission resource role      grant admit effect create repeat
 GetCallerIdentity own        none     read_only no    size  read   no     always none  none  exempt
 """)
 ACTIONS = STS | SNS | SQS
-"""By name alone. Rows of one name differ only in `resource` and `is_grantable`; this has that of SQS."""
+"""All actions by name. Where SQS and SNS share a name, this has SQS's row; the two differ only in `resource` and
+`is_grantable`."""
 AWS_ACTIONS = {"sqs": _OF_AWS, "sns": SNS}
 UNRESTRICTED = frozenset(name for name, row in ACTIONS.items() if row.user_policy == "exempt")
+"""The names of the actions that a user's own policy can't forbid."""
 _RANKS = {Role.READ_ONLY: 0, Role.OPERATOR: 1, Role.ADMINISTRATOR: 2}
 
 

@@ -1,5 +1,5 @@
-"""The source of time. From `cqs.node` down to `cqs.cluster` nothing else reads a clock or sleeps, so that tests can run
-every rule that depends on time under a simulated one."""
+"""The source of time. The layers from `cqs.node` down to `cqs.cluster` read the time and sleep only through a `Clock`,
+so that tests can run every rule that depends on time under a simulated clock."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from cqs.message import Attribute, Message
 
 _new_md5 = hashlib.md5(usedforsecurity=False).copy
-"""Copying spares OpenSSL the search for the algorithm."""
+"""Returns an empty MD5 hash. Copying spares OpenSSL the search for the algorithm."""
 
 
 def raw_of_body(body: str) -> bytes:

@@ -35,7 +35,7 @@ from typing import Self
 
 class CqsError(Exception):
     """Serves as the base of all errors that CQS raises on purpose. `str(error)` may be shown to the user who caused it.
-    Picklable, whatever its constructor takes, because the store's writer may be another process."""
+    An error can be pickled whatever its constructor takes, because a separate process may write to the store."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return _again, (type(self), self.args, self.__dict__)
@@ -106,7 +106,8 @@ class DataInUse(StoreUnavailable):
 
 
 class OutcomeUnknown(CqsError):
-    """Raised when the write may or may not have happened; retrying it with the same address is safe."""
+    """Raised when a write may or may not have happened. It is safe to retry with the same address (the message's key in
+    the store)."""
 
 
 class CannotStart(CqsError):

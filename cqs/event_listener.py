@@ -1,5 +1,9 @@
 """The interface through which the service reports what happens to messages. Metrics, traces, the console's message
-histories and the event journal implement it. A listener never blocks and never raises."""
+histories and the event journal implement it. A listener never blocks and never raises.
+
+Most events name a message by its address, which is its time-ordered key in the store. A queue's generation is the
+number of times that it has been purged.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,8 @@ class EventListener(Protocol):
         """Reports that a send was answered with the first message that had its deduplication id."""
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Reports that a send or a delete of these failed with OutcomeUnknown: it is unknown whether they are in the
-        store."""
+        """Reports that a send or a delete of these messages failed with OutcomeUnknown: it is unknown whether they are
+        in the store."""
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
@@ -36,7 +40,7 @@ class EventListener(Protocol):
         """Reports a receive that returned no message."""
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        """Reports that a receive's response reached nobody. Those with `is_pop` are deleted all the same."""
+        """Reports that a receive's response reached nobody. Messages with `is_pop` are deleted all the same."""
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         """Reports deleted messages. Where order depends on it (FIFO), `begun_ms` is the earliest time at which they may

@@ -1,7 +1,8 @@
-"""The schema of the event journal.
+"""The schema of the event journal, the log of what happened to each message.
 
-The journal writes events as JSON, and Spark reads them: `Line`, one event, is the schema of both sides. Its position is
-(node, incarnation, number), and the numbers of one incarnation have no gaps:
+The journal writes events as JSON, and Spark reads them: `Line`, one event, is the schema of both sides. An incarnation
+is one run of a node's process. An event's position is (node, incarnation, number), and the numbers of one incarnation
+have no gaps:
 
     opened │ sent │ received │ deleted │ … │ closed      one file
        1       2       3          4      …    500        the next one opens with 501
@@ -11,7 +12,8 @@ event, or with a single value that applies to all. That takes a third of the byt
 
     {"v":2,"node":"api-1","incarnation":"…","event":"deleted","number":[4,9],"at_ms":[…],"queue":["orders"],"address":[…]}
 
-Fields that do not belong to an event are left out. Fields may be added; a changed meaning requires a new VERSION.
+Fields that do not belong to an event are left out. A field's docstring that begins with names, such as "opened:",
+describes the field in those events. Fields may be added; a changed meaning requires a new VERSION.
 """
 
 from __future__ import annotations
@@ -30,9 +32,10 @@ RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs
 UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
 STATED_MAX = 128
-"""Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
+"""How many bytes of the attributes `cqs.run`, `cqs.sender` and `cqs.index` are kept. Without a limit, one sender could
+fill the buffer, and every report."""
 DEFINITION_REPEAT_MS = 300_000
-"""A queue that gets messages is described again after so long."""
+"""The time after which the journal repeats the `Definition` of a queue that gets messages."""
 SLOT_MS = 20
 """Calls of consumers that begin within one slot are counted together, which bounds their record."""
 MESSAGE_ACTIONS = (
@@ -51,7 +54,8 @@ class Definition(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class CallCounts(msgspec.Struct, frozen=True):
-    """Counts a server's calls of one action since its last such record. `buckets`: how many took up to so many ms."""
+    """Counts a server's calls of one action since its last such record. Each of the `buckets` is an upper bound in ms
+    and a number of calls."""
 
     action: str
     failed: int
@@ -60,7 +64,8 @@ class CallCounts(msgspec.Struct, frozen=True):
 
 class ConsumerCalls(msgspec.Struct, frozen=True):
     """Counts equal calls that received, deleted or changed messages of the queue `account/name`. `size` is the number
-    of entries, or the most messages that a receive asked for. `counts`: so many ms after `from_ms`, so many began."""
+    of entries, or the most messages that a receive asked for. Each of the `counts` is an offset in ms from `from_ms`,
+    and the number of calls that began then."""
 
     queue: str
     action: str
@@ -95,8 +100,9 @@ class EventName(StrEnum):
     DROPPED_EVENTS = "dropped_events"
     PRUNED = "pruned"
     ALIVE = "alive"
-    """Everything reported before by this incarnation is written: an idle server says so every now and then.
-    With a queue, it also carries `oldest_ms`: released readers take an event of an unknown kind for a gap."""
+    """A heartbeat, which says that all earlier events of this incarnation are written; an idle server sends it too. It
+    also carries later additions such as `oldest_ms`, because released readers take an event of an unknown kind for a
+    gap."""
     OPENED = "opened"
     CLOSED = "closed"
 
@@ -107,7 +113,7 @@ class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=Tr
     v: int
     node: str
     incarnation: str
-    """Random, new each time the node starts."""
+    """A random id, which is new each time the node starts."""
     event: EventName
     file: int = 0
     """opened, closed: the file's number within the incarnation."""
@@ -134,7 +140,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     queue: str = ""
     uid: int = 0
     generation: int = 0
-    """With `uid`: the queue's incarnation and how often it had been purged."""
+    """How often the queue had been purged. `uid` tells the queue from earlier queues of its name."""
     is_fifo: bool = False
     is_pool: bool = False
     is_single_delivery: bool = False
@@ -149,11 +155,11 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """MD5 of the body; "" if the server encrypts messages."""
     bytes: int = 0
     attribute_bytes: int = 0
-    """Of the names, types and values of all attributes."""
+    """The size of the names, types and values of all attributes."""
     tenant: str = ""
     """MessageGroupId; in a pool that is the zone, whose tenant is the part before the first slash."""
     sequence: int = 0
-    """FIFO queues only."""
+    """The message's sequence number, on FIFO queues only."""
     sent_ms: int = 0
     visible_ms: int = 0
     begun_ms: int = 0
@@ -166,15 +172,17 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """`run`, `sender`, `index`: from the message attributes above. alive: `run` is the id of this server's run."""
     receiver_id: str = ""
     call: int = 0
-    """Number of the first event of the same take: on a FIFO queue, groups the messages of one receive."""
+    """The number of the first event among the messages that were received together. On a FIFO queue, it groups the
+    messages of one receive."""
     receive_number: int = 0
-    """Position in the order of receives: a counter of the cache, not a clock. hidden: that of the receive, as is
-    `received_ms`."""
+    """The position in the order of receives, from a counter of the cache. In a `hidden` event, this and `received_ms`
+    name the receive whose timeout changed."""
     receive_count: int = 0
     is_pop: bool = False
     """received: the receive has deleted the message. given_back: it has, and the message reached nobody."""
     received_ms: int = 0
-    """By the cache's clock, as is `hidden_until_ms`. received_nothing: the last time, by the node's clock."""
+    """The time of the receive, by the cache's clock, as is `hidden_until_ms`. received_nothing: the last time, by the
+    node's clock."""
     hidden_until_ms: int = 0
     to_queue: str = ""
     to_uid: int = 0
@@ -184,7 +192,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     count: int = 0
     """received_nothing, revealed: how often. dropped_events: how many. pruned: files. closed: events before."""
     topic: str = ""
-    """published: its ARN."""
+    """published: the topic's ARN."""
     publish_id: str = ""
     """The message id that the publisher got."""
     outcome: str = ""

@@ -1,4 +1,5 @@
-"""Why a message became a dead letter, as attributes that it gets even if it has no room left for them."""
+"""Records why a message became a dead letter, in message attributes. They are added even if the message has reached
+SQS's limits."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ from cqs.message import Attribute
 
 REASON, ATTEMPT, TRACEBACK = "cqs.reason", "cqs.attempt", "cqs.traceback"
 LENGTHS_MAX = {REASON: 1_000, ATTEMPT: 10, TRACEBACK: 8_000}
-"""In characters."""
+"""The greatest length of each attribute, in characters."""
 _CHARACTER_BYTES_MAX = 4
 
 

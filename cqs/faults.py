@@ -1,7 +1,9 @@
-"""Faults that servers record in their journals, and the repeated deliveries that each allows.
+"""Faults that servers record in their journals, such as the loss of a Redis server. The audit uses them to decide
+whether a repeated delivery was allowed.
 
-The rules are those of docs/design/guarantees.md. A message whose lease is lost waits for the next receive, which may
-come long after the fault. So a fault bounds the time of the lease, and the delivery only has to follow its start:
+The rules are those of docs/design/guarantees.md. A lease is a receive's hold on a message, which keeps it hidden. A
+message whose lease is lost waits for the next receive, which may come long after the fault. So a fault bounds the time
+of the lease, and the delivery only has to follow its start:
 
                                from_ms           until_ms
     the lost lease    ├─ WRITE_MS ─┼─────────────────┤
@@ -42,14 +44,15 @@ _OF_CACHES, _OF_HOMES = (CACHE_LOST, CACHE_MOVED, RESTART, TAKEOVER), (AWAY, HOM
 _LEASE_EVENTS = (EventName.RECEIVED, EventName.FROM_STORE, EventName.HIDDEN)
 
 WRITE_MS = 2_000
-"""A store that works has a lease by then, also under load."""
+"""The time within which a working store has written a lease, also under load."""
 REPLICATION_MS = 5_000
-"""By then the nodes of a connected data centre know of a write."""
+"""The time within which the nodes of a connected data centre know of a write."""
 CATCH_UP_MS = 20_000
 """A partition has effects for so long before and after it is seen."""
 MISSING_MS = 3_600_000
 """How long after a partition a delete may still be missing."""
 JOIN_MS, JOIN_OLD_MS = 15_000, 3_600_000
+"""The longest gap between two records that count as one fault, for recent and for old faults."""
 EXACT_MAX, SHARDS_MAX, SPANS_MAX = 1_000, 200_000, 8
 Span = tuple[int, int]
 
@@ -80,7 +83,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     from_ms: int
     until_ms: int
     shards: tuple[int, ...] | None = ()
-    """The sorted uids of the shards that it concerned (`cqs.layout`); None = all."""
+    """The sorted ids of the shards that the fault concerned (`cqs.layout`), or None for all shards."""
     is_leases_on: bool = True
     unstored: tuple[Span, ...] = ()
     """Further times whose leases the store may lack."""
@@ -200,7 +203,7 @@ def _join(group: list[Fault]) -> Fault:
 
 
 def _join_spans(spans: Iterable[Span]) -> tuple[Span, ...]:
-    """Joins those that overlap, and the oldest of more than SPANS_MAX."""
+    """Joins overlapping spans. If more than SPANS_MAX remain, joins the oldest too."""
     joined: list[Span] = []
     for start, end in sorted(spans):
         if joined and start <= joined[-1][1]:

@@ -25,13 +25,14 @@ class Feature:
     """Describes something that a version stores and that older versions would get wrong."""
 
     name: str
-    """As servers announce it; it never changes."""
+    """The name that servers announce; it never changes."""
     subject: str
-    """Begins the refusal: "Pools need"."""
+    """The first words of the error that refuses the feature, such as "Pools need"."""
     format: int
-    """1 = its records look like any other."""
+    """The format number of the feature's records, or 1 if they look like any other."""
     raises_version: bool
-    """No older version may open a store that has used it (`Backend.require`)."""
+    """Whether using the feature raises the store's schema version, so that no older release opens the store
+    (`Backend.require`)."""
     fields: tuple[str, ...]
     """What it adds to stored types, as "Struct.field" or "Enum.value"; the rows of 0.4.0 name only the chief one. A
     queue uses the feature while such a field of `Queue` or `Settings` is true, so its default must not be."""
@@ -89,12 +90,12 @@ EARLY_SCOPES = Feature(
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
 NAMES_OF_FIRST_PAIRS = NAMES[:8]
-"""Those of a server of a pair that announces none."""
+"""The features that a server of a pair is assumed to know if it announces none."""
 LAST_FORMAT = max(one.format for one in FEATURES)
 FILE_VERSIONS = tuple(range(1, LAST_FORMAT + 1))
 """The schema versions of SQLite that this program reads."""
 SHARED_VERSIONS = (1, *(one.format for one in FEATURES if one.raises_version))
-"""Those of PostgreSQL and Cassandra."""
+"""The schema versions of PostgreSQL and Cassandra that this program reads."""
 _OF_QUEUES = [
     (attrgetter(field.removeprefix("Queue.").replace("Settings.", "settings.")), one)
     for one in FEATURES

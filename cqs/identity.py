@@ -76,8 +76,8 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     ended: tuple[EndedSession, ...] = ()
     """Console sessions that were logged out."""
     policy: str = ""
-    """Restricts its keys (`cqs.auth.policy.identity`); "" = only its role does. With one, it is no administrator and
-    has no password."""
+    """The policy that restricts the user's keys (`cqs.auth.policy.identity`), or "" if only the role does. A user with
+    a policy is no administrator and has no password."""
 
     @property
     def arn(self) -> str:
@@ -105,7 +105,8 @@ class Presence(StrEnum):
     LISTED = "listed"
     REMOVED = "removed"
     DISABLED = "disabled"
-    """Removed, and disabled since; if somebody enables it, it stays so."""
+    """The entry has left the file, and its user or key was then disabled. If somebody enables that again, it stays
+    enabled."""
 
 
 class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -115,7 +116,7 @@ class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     file_ms: int = 0
     """In a cluster, the time of the file that last changed it."""
     created_ms: int = 0
-    """Once it is removed: that of the record that it left behind."""
+    """After the entry has left the file, the creation time of the user or key that it left in the store."""
 
 
 class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
@@ -124,7 +125,7 @@ class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True
     account: str
     role: Role
     password_hash: str = ""
-    """argon2id, also of a password that the file has in plain text."""
+    """The password's argon2id hash, even if the file has the password in plain text."""
     policy: str = ""
 
 
@@ -145,14 +146,15 @@ class Declarations(msgspec.Struct, frozen=True):
 
 
 class SealingKeys(msgspec.Struct, frozen=True):
-    """Holds the keys of the server's own secrets (`cqs.auth.key_ring`)."""
+    """Holds the keys that encrypt the server's own secrets, such as webhooks' passwords (`cqs.auth.key_ring`)."""
 
     wrapped: tuple[bytes, ...] = ()
-    """Each is encrypted with a master key."""
+    """The keys, each encrypted with a master key from the configuration."""
 
 
 class RewrappedKeys(SealingKeys, frozen=True):
-    """Holds sealing keys to save in place of as many stored ones. No other save removes a key."""
+    """Holds sealing keys that were encrypted again. Saving them replaces as many stored keys; no other save removes a
+    key."""
 
 
 class DataKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -180,10 +182,10 @@ class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
     """Describes when, from where and how a request was made: the input of policy conditions. None = not known."""
 
     now_ms: int = 0
-    """Whole seconds, the finest resolution of policies."""
+    """The time of the request, rounded down to a second, the finest resolution of policies."""
     source_ip: str | None = None
     is_secure: bool = False
-    """Over TLS."""
+    """Whether the request came over TLS."""
     user_agent: str | None = None
     referer: str | None = None
     source_arn: str | None = None
@@ -201,13 +203,13 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     role: Role = Role.OPERATOR
     key_id: str = ""
     secret_tag: int = 0
-    """Changes with the key's secret, and means nothing outside this process."""
+    """A hash of the key's secret, which shows when that has changed. It means nothing outside this process."""
     circumstances: Circumstances = Circumstances()
-    """Set only where policies are evaluated."""
+    """The facts that a policy's conditions test. They are set only where policies are evaluated."""
     service: str = ""
     """The name of a service that calls on its own behalf; it has no account."""
     policy: str = ""
-    """The user's own."""
+    """The user's own policy, or "" if it has none."""
 
     @property
     def arn(self) -> str:

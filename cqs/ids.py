@@ -1,4 +1,4 @@
-"""Addresses: where a message is stored, and its id.
+"""Generates and formats addresses. An address is a message's time-ordered key in the store, and also its id.
 
 An address is a 122-bit number. Written as a UUIDv8 it is the message's id:
 
@@ -7,9 +7,10 @@ An address is a 122-bit number. Written as a UUIDv8 it is the message's id:
     │ milliseconds (42)  │ counter (20) │ row (10) │ process incarnation (50)    │
     └────────────────────┴──────────────┴──────────┴─────────────────────────────┘
 
-Addresses of one process always increase, even if its clock steps back. The incarnation is random at each start, so no
-two processes and no two starts collide. Any node can delete by address without a lookup (CQS paper, "Cassandra
-Component": the column name is time and counter, plus a number of the node).
+The row is the Cassandra partition, among those of its queue, that holds the message. Addresses of one process always
+increase, even if its clock steps back. The incarnation is random at each start, so no two processes and no two starts
+collide. Any node can delete by address without a lookup (CQS paper, "Cassandra Component": the column name is time and
+counter, plus a number of the node).
 """
 
 from __future__ import annotations
@@ -26,19 +27,20 @@ if TYPE_CHECKING:
 
 COUNTER_BITS, ROW_BITS, INCARNATION_BITS = 20, 10, 50
 END = 1 << 122
-"""Above every address."""
+"""A number above every address."""
 ROW_MS = 8
 """How long a process keeps a random row: about the time of a commit in a cluster. Receivers without a cache to
-coordinate them collide where a short queue fills few rows: with 100, 3.4 % of the messages were duplicated without
-Redis; with 8, 1.1 %."""
+coordinate them collide where a short queue fills few rows: with 100 ms, 3.4 % of the messages were duplicated without
+Redis; with 8 ms, 1.1 %."""
 COMMON_ROW_MS = 128
-"""How long all processes keep the common row. Messages that are received together were sent at about the same time,
-through any node; in one row, deleting them is one write instead of one each."""
+"""How long all processes send to the same row, called the common row, before they move to the next. Messages that are
+received together were sent at about the same time, through any node; in one row, deleting them is one write instead of
+one each."""
 _TAIL_BITS = ROW_BITS + INCARNATION_BITS
 _MS_SHIFT = COUNTER_BITS + _TAIL_BITS
 _TAIL_MASK = (1 << _TAIL_BITS) - 1
 _STEP = 1 << _TAIL_BITS
-"""From an address to the one with the next counter."""
+"""The distance from an address to the address with the next counter."""
 _ROW_MASK = (1 << ROW_BITS) - 1
 _LOW_MASK = (1 << 62) - 1
 _MIDDLE_MASK = (1 << 14) - 1
@@ -76,8 +78,8 @@ def row_of(address: int) -> int:
 
 
 def text_of(address: int) -> str:
-    """Returns the address as a lower-case UUIDv8; texts sort like addresses. Messages of one time share the first third
-    of it, those of one row the last, and the counter is low: kept parts take half of the time that formatting takes."""
+    """Returns the address as a lower-case UUIDv8; texts sort like addresses. The text is joined from three cached
+    parts, which halves the time: many messages share a time, a low counter or a row."""
     return _first(address >> 74) + _middle(address >> 60 & _MIDDLE_MASK) + _last(address & _TAIL_MASK)
 
 

@@ -1,5 +1,5 @@
-"""What operators' tools know of a job's body, which `cqs.consumer.definitions.handler.Body` defines. Any text may
-be given."""
+"""Reads and edits the JSON body of a background job, for operators' tools. `cqs.consumer.definitions.handler.Body`
+defines that body, but these functions accept any text."""
 
 from __future__ import annotations
 

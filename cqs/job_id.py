@@ -1,10 +1,11 @@
-"""A job's id, which outlasts that of its message. It is the first of these that the job has:
+"""Keeps a background job's id the same when the job gets a new message. The id is the first of these that the job has:
 
     the member `cqs.id` of its body       given by its sender: an outbox, or the scheduler of periodic tasks
     the attribute `cqs.id`                added when the job gets a new message: by a move task, a resend or an import
     its message's id
 
-So a send costs nothing more, and no body is changed. A job gets the attribute even if it has no room left for it.
+So a send costs nothing more, and no body is changed. A job gets the attribute even if its message has reached SQS's
+limits.
 """
 
 from __future__ import annotations

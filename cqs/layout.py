@@ -1,15 +1,16 @@
-"""The layout of a queue: its shards (the exchanges of EQS), and which of them take sends and are read.
+"""A busy queue can be split into shards (the exchanges of the EQS paper). Its layout says how many shards it has, which
+of them take sends, and which are read.
 
     shard   0          1        │ 2          │ 3          4
             writable            │ draining   │ retired
                        writable ┘   readable ┘               extent ┘
 
-A shard is what a queue without a layout is: it has a storage id, rows in the store and a place in the cache. Messages
-never move between shards. The last shards stop taking sends first; once empty they are retired, and receives skip them.
-A retired shard is not forgotten: it is swept, purged and deleted with its queue, and read again if a message turns up.
+To the store and the cache, each shard looks like a queue of its own. Messages never move between shards. The last
+shards stop taking sends first; once empty they are retired, and receives skip them. A retired shard is not forgotten:
+it is swept, purged and deleted with its queue, and read again if a message turns up.
 
-Shard 0 has the uid of its queue. The others' are derived from it, so a receipt handle names its shard to a node of any
-layout version.
+A uid is the random id that a queue gets at its creation. Shard 0 has the uid of its queue. The other shards' uids are
+derived from it, so a receipt handle names its shard to a node of any layout version.
 """
 
 from __future__ import annotations
@@ -22,10 +23,11 @@ SHARDS_MAX = 64
 UID_BITS = 48
 UID_MASK = (1 << UID_BITS) - 1
 UID_STEP = 0x9E37_79B9_7F4B
-"""From the uid of one shard to the next; odd, so it can be divided by. Stored data depends on it."""
+"""The distance from the uid of one shard to the next. It is odd, so it has a modular inverse. Stored data depends on
+it."""
 _STEP_INVERSE = pow(UID_STEP, -1, 1 << UID_BITS)
 SPREAD = -1
-"""In place of a producer's shard: its sends go to all writable shards."""
+"""Stands for the shard of a producer (a sending client) whose sends go to all writable shards."""
 RELOCATED_MAX, DECISIONS_MAX = 64, 20
 
 
@@ -46,7 +48,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
     at_ms: int
     step: Step
     writable: int
-    """After the step."""
+    """The number of shards that take sends after the step."""
     reason: str
     is_dry_run: bool = False
     slow_rate: float = 0
@@ -67,9 +69,10 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
     changed_ms: int = 0
     """When `writable` or `relocated` last changed."""
     relocated: dict[str, int] = {}
-    """The producers that are not on the shard of their hash: a writable shard, or SPREAD. Never change it."""
+    """Maps each producer that was moved off the shard of its hash to a writable shard, or to SPREAD. Never change the
+    dictionary."""
     decisions: tuple[Decision, ...] = ()
-    """The last ones, oldest first."""
+    """The autoscaler's latest decisions, oldest first."""
 
     def resize(self, writable: int, now_ms: int) -> Layout:
         """Returns the layout in which so many shards take sends; those above them drain. Relocations to a shard end."""
@@ -91,7 +94,8 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def derive_uid(queue_uid: int, shard: int) -> int:
-    """Returns the uid of a queue's shard. With the shard's uid and its number negated: the uid of the queue."""
+    """Returns the uid of a queue's shard. Given a shard's uid and its negated number, it returns the uid of the
+    queue."""
     return (queue_uid + shard * UID_STEP) & UID_MASK
 
 

@@ -9,7 +9,7 @@ MESSAGE_SIZE_SETTING_MIN = 1_024
 BATCH_SIZE_MAX = 1_048_576
 BATCH_ENTRIES_MAX = 10
 IMPORT_ENTRIES_MAX = 100
-"""Of the extension ImportMessages."""
+"""The most entries in one call of the extension ImportMessages."""
 RECEIVE_COUNT_MAX = 10
 WAIT_S_MAX = 20
 VISIBILITY_S_MAX = 43_200
@@ -22,7 +22,7 @@ REDRIVE_SOURCES_MAX = 10
 POLICY_SIZE_MAX = 8_192
 POLICY_STATEMENTS_MAX = 20
 POLICY_PRINCIPALS_MAX, POLICY_CONDITIONS_MAX = 50, 10
-"""Per statement."""
+"""The most principals and conditions in one statement."""
 IN_FLIGHT_MAX = 120_000
 FIFO_LOOKAHEAD = 120_000
 """SQS looks at so many of a FIFO queue's first messages for a free group."""
@@ -49,9 +49,9 @@ TOPIC_POLICY_SIZE_MAX = 30_720
 SUBJECT_MAX = 100
 TOPIC_PAGE = 100
 SUBSCRIPTIONS_MAX = 5_000
-"""Of a topic. SNS allows millions, but delivers after it has answered."""
+"""The most subscriptions of a topic. SNS allows millions, but delivers after it has answered."""
 FEW_SUBSCRIPTIONS_MAX = 100
-"""Of a FIFO topic, and of one whose messages may be larger than by default."""
+"""The most subscriptions of a FIFO topic, or of a topic that allows messages above the default size."""
 FAN_OUT_BYTES_MAX = 256 << 20
 """Not an SNS limit: the sizes of all copies that one call makes."""
 
@@ -65,7 +65,7 @@ GROUP_OR_DEDUP_ID = re.compile(r"[!-~]{1,128}")
 ATTRIBUTE_NAME = re.compile(r"(?!(?i:aws\.|amazon\.))(?!\.)(?!.*\.\.)[\w.-]{1,256}(?<!\.)")
 """Letters and digits of any script: SQS documents only ASCII, but accepts more."""
 _NOT_IN_XML = r"\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff"
-"""A class of the allowed characters would take thirty times as long to compile."""
+"""The characters that XML 1.0 forbids. A class of the allowed characters would take thirty times as long to compile."""
 ATTRIBUTE_TYPE = re.compile(rf"(String|Number|Binary)(\.[^{_NOT_IN_XML}]+)?")
 BAD_CHARACTER = re.compile(f"[{_NOT_IN_XML}]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""

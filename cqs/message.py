@@ -43,6 +43,7 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     """Holds a message as sent. Immutable: receiving and hiding do not change it, and a move writes a new message."""
 
     address: int
+    """The message's time-ordered key in the store, which is also its id unless it was moved (`cqs.ids`)."""
     body: str
     sent_ms: int
     """When it was first enqueued: retention counts from here, also in a standard dead-letter queue."""
@@ -66,7 +67,7 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     earlier_receives: int = 0
     """How often it was received before it went to the dead-letter queue: SQS counts across queues."""
     earlier_first_ms: int = 0
-    """When it was first received there."""
+    """When the first of those earlier receives happened."""
 
     @property
     def message_id(self) -> str:
@@ -79,8 +80,8 @@ class Message(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def weight(self) -> int:
-        """Returns about how many bytes it takes in a store: `size` without encoding anything, less for text beyond
-        ASCII."""
+        """Estimates the message's bytes in a store without encoding anything. It is close to `size`, but less for text
+        beyond ASCII."""
         weight = len(self.body)
         for attribute in self.attributes:
             weight += len(attribute.value)

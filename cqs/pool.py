@@ -1,14 +1,17 @@
-"""A pool: a standard queue that serves its tenants, and each tenant's zones, in turns (QuiCK).
+"""The settings of a pool. A pool is a standard queue whose tenants take turns, so that one tenant's backlog does not
+hold up the others (the QuiCK paper). Within a tenant, its zones take turns.
 
     pool ─┬─ tenant acme ─┬─ zone acme/user-17     messages by priority, then by vesting time
           │               └─ zone acme/user-90
           └─ tenant ""  ──── zone ""               local items: messages without a group
 
-A zone is a message group, and its tenant the part of its name before the first `/`. Neither is created or deleted.
+A zone is a message group, and its tenant the part of its name before the first `/`. Neither is created or deleted. A
+message's vesting time is when it becomes ready. A sender may give a message a key, which keeps duplicates out of its
+zone.
 
-A pool's message has no FIFO sequence number. Its `sequence` holds what a cache must know of its attributes, so that a
-fill reads no contents: the priority in the last decimal digit, and a digest of the key in the others. 0 means the
-default priority and no key, which suits messages that were sent before their queue became a pool.
+A pool's message has no FIFO sequence number. Its `sequence` holds the priority in the last decimal digit, and a digest
+of the key in the other digits. So the cache can be filled without reading any attributes. 0 means the default priority
+and no key, which suits messages that were sent before their queue became a pool.
 """
 
 from __future__ import annotations
@@ -50,11 +53,12 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
 
     version: int = 1
     dequeue_max: int = 1
+    """How many messages a zone delivers in one turn."""
     zone_concurrency: int = 0
     tenant_concurrency: int = 0
     tenant_rate: int = 0
     tenants: dict[str, TenantLimits] = {}
-    """Those with limits of their own."""
+    """The tenants that have limits of their own, by name."""
 
     def get_limits(self, tenant: str) -> Limits:
         own = self.tenants.get(tenant, _DEFAULTS)

@@ -6,8 +6,9 @@ under which messages are stored and cached. A purge only switches the queue to t
 write; what is stored under the old one is garbage to be removed later. (In Cassandra the new generation also starts
 without any tombstones.)
 
-A queue with a layout has several storage ids (`cqs.layout`). Below the service a `Queue` stands for one of them: it is
-the same value with another `shard`. Its name and `uid` stay, so waiting receives, events and metrics see one queue.
+A queue that is split into shards has a layout (`cqs.layout`), and one storage id for each shard. Below `cqs.service`, a
+`Queue` stands for one shard: it is the same value with another `shard`. Its name and `uid` stay, so waiting receives,
+events and metrics see one queue.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from cqs.pool import Pool
 GENERATION_BITS = 15
 EXPIRED_TAG, DEAD_LETTER = "cqs:expired", "dead-letter"
 UNTIL_RESUMED = 1 << 52
-"""The end of a pause that has none."""
+"""The value of `paused_until_ms` for a pause that lasts until the queue is resumed."""
 SHARED_MAX = 256
 """How many recent settings, and sets of tags, are kept to be shared."""
 
@@ -111,11 +112,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     settings: Settings = Settings()
     tags: dict[str, str] = {}
     pool: Pool | None = None
-    """Set if the queue is a pool."""
+    """The pool's settings if the queue is a pool, whose tenants take turns; otherwise None."""
     layout: Layout | None = None
-    """None: it has one shard, and never had more."""
+    """Which shards take sends and are read, or None if the queue never had more than one shard."""
     is_single_delivery: bool = False
-    """A receive deletes the messages that it returns."""
+    """Whether a receive deletes the messages that it returns."""
     paused_until_ms: int = 0
     """Receives get nothing before this time."""
     shard: int = 0
@@ -147,7 +148,7 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def shard_count(self) -> int:
-        """Counts all shards, including the retired ones."""
+        """Counts all shards, including those that were emptied and retired."""
         return self.layout.extent if self.layout else 1
 
     def with_shard(self, number: int) -> Queue:

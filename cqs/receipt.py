@@ -1,4 +1,5 @@
-"""Receipt handles: they fence a lease, are opaque to clients, and are authenticated.
+"""Writes and verifies receipt handles. A handle names a message by its address (its key in the store), and one lease on
+it (one receive's hold). Handles are opaque to clients, and authenticated.
 
     ┌─────────────┬───────────────┬────────────────────┬───────────────────┬──────────┐
     │ address 16  │ shard uid 6   │ receive number 7   │ received (ms) 6   │ MAC 10   │   45 bytes, base64
@@ -23,7 +24,7 @@ import msgspec
 from cqs.layout import find_number
 
 REMEMBERED_MAX = 2_048
-"""Handles; about 300 bytes each."""
+"""How many handles a process remembers, at about 300 bytes each."""
 POPPED = 0
 """The receive number in the handle of a message that its receive has deleted; no lease has it."""
 _MAC_BYTES = 10
@@ -49,7 +50,7 @@ class Receipt(msgspec.Struct, frozen=True, gc=False):
 
     address: int
     queue_uid: int
-    """Of the message's shard (`cqs.layout`); for shard 0 that is the queue's."""
+    """The id of the message's shard (`cqs.layout`). Shard 0 has the id of its queue."""
     receive_number: int
     received_ms: int
 

@@ -1,4 +1,5 @@
-"""Runs of servers, as the store and the journals keep them: a JSON array. Fields may be added.
+"""The record of which servers ran when, by which the audit notices a missing journal. The store and the journals keep
+it as a JSON array. Fields may be added.
 
 `cqs.node.runs` keeps the record, and `spark_jobs.journal.runs` compares it with the journals.
 """
@@ -11,22 +12,24 @@ import msgspec
 
 
 class Run(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """A run is the time for which one process served: from its start, or for one term of a pair."""
+    """A run is the time for which one process served: from its start, or in a pair for one term as the active
+    server."""
 
     id: str
     node: str
-    """Its name in the journal if it keeps one, else among the servers; "" = unknown."""
+    """The server's name in its journal, or without a journal its name among the servers; "" if unknown."""
     began_ms: int
     ended_ms: int = 0
-    """It has done nothing since; 0 = it may be running. Taken back if a node that seemed dead returns."""
+    """The time since which the server has done nothing, or 0 if it may be running. It is reset if a node that seemed
+    dead returns."""
     noted_ms: int = 0
     """When this entry was written. It rises with each change."""
     is_stopped: bool = False
-    """It stopped in order, and said so itself."""
+    """Whether the server itself reported an orderly stop."""
     is_off: bool = False
-    """It said that it keeps no journal."""
+    """Whether the server said that it keeps no journal."""
     is_observed: bool = False
-    """Only another server has reported it, as happens to those of older versions."""
+    """Whether only another server has reported the run, as happens to servers of older versions."""
     term: int = 0
     """In a pair, the number of its term."""
 

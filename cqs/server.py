@@ -1,11 +1,11 @@
-"""The composition root: builds the parts from the settings, starts them in order and stops them in reverse order.
+"""Runs a server: builds its parts from the settings, starts them in order and stops them in reverse order.
 
     bind the port ─ open the store (locks the data) ─ users ─ fill the cache ─ declared queues ─ accept ─ "serving"
                                                                                            │ SIGTERM, Ctrl-C
     exit 0 ─ close the store ─ end the loops ─ finish accepted requests ─ answer the pollers ─ refuse new ones
 
-A server of a pair goes through that once for each term in which it is active, and stands by in between.
-`cqs.runtime.backends` chooses the backends. A background loop that dies of a bug is started again.
+A server of a pair goes through that once for each term, which is a period as the active server, and stands by in
+between. `cqs.runtime.backends` chooses the backends. A background loop that dies of a bug is started again.
 """
 
 from __future__ import annotations
@@ -89,8 +89,9 @@ if TYPE_CHECKING:
 
 RETRY_S = 1.0
 LOAD_DELAY_S = 1.0
-"""After its start, a server loads its deferred parts this late unless a request needs them. So a broken one ends it
-while somebody is watching, and an upgrade of its files can't mix two versions in one process."""
+"""How long after its start a server imports the modules that it deferred, unless a request needs them sooner. The delay
+is short, so that a broken module stops the server while somebody is watching, and an upgrade of the files can't mix two
+versions in one process."""
 _NOT_APPLIED = "Declared queues or topics were not applied: "
 _log = structlog.get_logger("cqs.server")
 
@@ -237,7 +238,8 @@ class _Pair:
     changes: ChangeCopier
     term_over: asyncio.Event = field(default_factory=asyncio.Event)
     is_starting: bool = True
-    """It has not stood by yet, so its operator is still watching, and a wrong setting may end it."""
+    """Whether the server has not been a standby yet. Until then its operator is still watching, and a wrong setting may
+    end it."""
     is_declared: bool = False
     refused: list[str] = field(default_factory=list)
     """Why declared queues or topics were not applied."""
@@ -311,7 +313,8 @@ async def serve(
 
 
 async def _serve_pair(process: _Process, backend: Backend, election: Election) -> int:
-    """Takes calls from when it has joined the election, and until a little after it has left its last term."""
+    """Runs one server of a pair. It takes calls from when it has joined the election until shortly after its last
+    term."""
     deferred.import_parts(process.loaded.config)  # A takeover must neither wait for them nor fail on them.
     from cqs.runtime.gateway import Gateway
 
@@ -640,6 +643,7 @@ def _reload(certificate: Certificate | None) -> None:
 
 
 async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refused: list[str]) -> None:
+    """Fills the cache from the store, and applies the queues and topics that the configuration declares."""
     await bootstrap.start(engine)
     if pair is None:
         await _declare(engine, loaded, refused)

@@ -1,4 +1,5 @@
-"""The audit's answer, as the field `statement` of `figures.json` and `report.json` has it.
+"""The audit's result, called a statement: until when every message is accounted for, with a verdict for each minute. It
+is the field `statement` of `figures.json` and `report.json`.
 
 The Spark jobs write it, and the report and the console show it. Times are in ms since the epoch. Fields may be added.
 """
@@ -14,7 +15,8 @@ WINDOW_MS = 60_000
 """A message belongs to the window of this length in which it was sent."""
 
 WindowVerdict = Literal["proven", "pending", "unproven", "violated"]
-"""From best to worst. A window is pending until the journals of all servers have passed its end."""
+"""The verdicts on a window, from best to worst. A window is pending until the journals of all servers have passed its
+end."""
 
 
 class Status(StrEnum):
@@ -90,9 +92,10 @@ class Statement(Counts, frozen=True, kw_only=True):
     """The answer in one line. It names servers, but no queue or account."""
     from_ms: int
     until_ms: int
-    """0 if no time is accounted for yet."""
+    """The time until which every message is accounted for, or 0 if there is none yet."""
     windows: tuple[Window, ...] = ()
-    """In order of time. Those without a message or a gap are left out, and those older than a day are hours."""
+    """The windows in order of time. A window without a message or a gap is left out. Windows older than a day are
+    merged into hours."""
     incidents: tuple[Incident, ...] = ()
     examples: tuple[Example, ...] = ()
-    """A bounded choice, worst first. The table `findings` has all."""
+    """A limited number of findings, worst first. The table `findings` has them all."""

@@ -1,7 +1,7 @@
-"""The layout of a statement's time line, which the console and the report share. Pure.
+"""Lays out the audit's result (a `Statement`) as a time line, for the console and the report. It performs no I/O.
 
-A time line has a few columns of equal length. Each has the worst verdict of its windows, so one bad minute in a month
-fills a whole column.
+A time line has a few columns of equal length. The audit gives a verdict on each window, which holds the messages sent
+in one minute or hour. A column has the worst verdict of its windows, so one bad minute in a month fills a whole column.
 
                             ▼      accounted for until here
     [✓] [✓] [✕] [ ] [?] [✓] […]    verdicts
@@ -23,7 +23,7 @@ from cqs.statement import WINDOW_MS, Counts, Example, Incident, Statement, Statu
 COLUMNS_MAX = 36
 COLUMNS_PER_TICK = 4
 SYMBOLS = {"proven": "✓", "pending": "…", "unproven": "?", "violated": "✕", "idle": "·"}
-"""Of each verdict. A period is idle if it is accounted for, and had no messages."""
+"""The symbol of each verdict. A period is idle if it is accounted for, and had no messages."""
 LEGEND = (*(f"{symbol} {verdict}" for verdict, symbol in SYMBOLS.items()), "▲ incident", "▼ accounted for until here")
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
 _STEPS_MS = [minutes * WINDOW_MS for minutes in (1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720)]
@@ -39,7 +39,7 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
     verdict: str
     windows: tuple[Window, ...]
     incidents: dict[int, Incident]
-    """By their numbers in the statement, which count from 1."""
+    """The period's faults and gaps in the journal, by their numbers in the statement, which count from 1."""
     examples: tuple[Example, ...]
 
     @property

@@ -20,14 +20,16 @@ from cqs.message import Attribute
 from cqs.queue import GENERATION_BITS, Queue, Settings
 
 KEPT_ACCOUNT = "kept"
-"""Of the queues that hold refused copies (`cqs.service.topics.kept`)."""
+"""The account of the internal queues that keep the messages which a subscriber refused (`cqs.service.topics.kept`)."""
 WEBHOOK_ACCOUNT = "webhooks"
-"""Of the queues that hold what waits to be posted (`cqs.service.webhooks.backlog`)."""
+"""The account of the internal queues in which messages wait to be posted to webhooks
+(`cqs.service.webhooks.backlog`)."""
 INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT)
 SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
 MASK = "****"
 _PASSWORD = re.compile(r"\A((?:[^/]*//)?[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
-"""The second alternative is for a password with an unescaped /, ? or #, which is neither a port nor part of IPv6."""
+"""Matches a URL up to the end of its password. The second alternative is for a password with an unescaped /, ? or #,
+which is neither a port nor part of IPv6."""
 
 
 class TopicName(msgspec.Struct, frozen=True, order=True):
@@ -45,25 +47,27 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     owner: str
     """The account that subscribed."""
     principal: str
-    """The ARN of the user who did."""
+    """The ARN of the user who subscribed."""
     endpoint: str
     """The ARN of a queue, which need not exist; a URL, with MASK for its password; or an e-mail address."""
     attributes: dict[str, str] = {}
     protocol: str = SQS
     password: str = ""
-    """As it stood in the URL. Like `token`, it is never logged."""
+    """A webhook's password, as it stood in the URL. Like `token`, it is never logged."""
     sealed_password: bytes = b""
-    """In place of `password`; see `cqs.service.webhooks.passwords`."""
+    """The encrypted password, which is stored in place of `password` (`cqs.service.webhooks.passwords`)."""
     token: str = ""
-    """Confirms a webhook."""
+    """The secret with which a webhook confirms the subscription."""
     is_pending: bool = False
-    """It gets nothing until it is confirmed, which an e-mail address never is."""
+    """Whether the subscription awaits confirmation, and so gets no messages. An e-mail address is never confirmed."""
     is_cancelled: bool = False
-    """A webhook whose UnsubscribeURL was visited. It is pending, and kept only so that its token can restore it."""
+    """Whether the webhook's UnsubscribeURL was visited. It is pending, and kept only so that its token can restore
+    it."""
     is_authenticated: bool = True
-    """It needed no confirmation, or that was signed and asked for AuthenticateOnUnsubscribe."""
+    """Whether the subscription needed no confirmation, or was confirmed by a signed call with
+    AuthenticateOnUnsubscribe."""
     is_scope_early: bool = False
-    """The scope MessageBody was set for a filter that is yet to come."""
+    """Whether FilterPolicyScope was set to MessageBody for a filter policy that is yet to be set."""
 
     @property
     def is_queue(self) -> bool:
@@ -115,12 +119,12 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     region: str
     uid: int
     version: int = 0
-    """Drawn anew at each change, also of a subscription; never 0 in the store."""
+    """A random number that changes with the topic or any of its subscriptions; never 0 in the store."""
     created_ms: int
     attributes: dict[str, str] = {}
     tags: dict[str, str] = {}
     subscriptions: tuple[Subscription, ...] = ()
-    """In the order of their ids."""
+    """The subscriptions, sorted by id."""
 
     @property
     def key(self) -> TopicName:
@@ -144,7 +148,8 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
         return self.uid << GENERATION_BITS
 
     def as_queue(self) -> Queue:
-        """Returns the topic as the store's deduplication window knows it: a FIFO queue that never has a message."""
+        """Returns a stand-in for the topic, with which the store deduplicates its publishes: a FIFO queue that never
+        has a message."""
         return Queue(
             account=self.account,
             name=self.name,
@@ -223,7 +228,7 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     notification: Notification
     message_id: str
     sequence: int = 0
-    """0 on a standard topic."""
+    """The sequence number on a FIFO topic, or 0 on a standard topic."""
     is_duplicate: bool = False
     copies: tuple[Copy, ...] = ()
 
@@ -244,7 +249,7 @@ def _count_shared(one: Iterable[object], other: Iterable[object], most: int) -> 
 
 
 def mask_password(url: str) -> str:
-    """Returns the URL as a subscription's `endpoint` has it. It need not be valid or have a scheme; other text
+    """Returns the URL with MASK in place of its password. The URL need not be valid or have a scheme; other text
     stays."""
     return _PASSWORD.sub(rf"\g<1>{MASK}@", url)
 

@@ -1,4 +1,5 @@
-"""What a worker tells operators about itself. Reports are messages, so the server needs to know nothing of workers.
+"""The status reports in which each worker of `cqs work` tells operators which jobs it runs. Reports are messages, so
+the server needs to know nothing of workers.
 
 A worker sends a report to QUEUE every INTERVAL_S with a delay of VALID_S, and deletes its previous one. The delayed
 messages are therefore those of living workers, by the server's clock alone. A report that becomes ready is that of a
@@ -26,14 +27,14 @@ class RunningJob(msgspec.Struct, frozen=True):
     tenant: str
     attempt: int
     age_ms: Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
-    """Of this attempt, when the report was made."""
+    """How long this attempt had been running when the report was made."""
 
 
 class Report(msgspec.Struct, frozen=True):
     """Describes a worker and the jobs that it runs. A reader ignores members that it does not know."""
 
     id: str
-    """Random, since containers may share a host name and a process id."""
+    """The worker's id. It is random, since containers may share a host name and a process id."""
     number: int
     """Counts the worker's reports."""
     name: str
@@ -42,7 +43,7 @@ class Report(msgspec.Struct, frozen=True):
     concurrency: int
     running: int
     jobs: list[RunningJob]
-    """The JOBS_MAX oldest, the oldest first."""
+    """The JOBS_MAX oldest running jobs, the oldest first."""
 
 
 def read_reports(bodies: Iterable[str], pool: str | None = None) -> list[Report]:
