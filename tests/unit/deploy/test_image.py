@@ -22,6 +22,7 @@ from deploy.compose import entrypoint
 from tests import wheel
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, serving_by
+from tests.waiting import wait_until
 
 OPEN = {"CQS_HOST": "0.0.0.0", "CQS_OPEN_TO_NETWORK": "true"}
 
@@ -108,6 +109,7 @@ def test_the_image_serves_is_healthy_stops_and_keeps_its_data(tmp_path):
 
     assert (steps["VOLUME"], check_health()) == (env["CQS_DATA_DIR"], 1)
     with serving_by(words, tmp_path, env) as server:
+        wait_until(lambda: check_health() == 0)  # As in the start period: the first answer waits for imports.
         assert (check_health(), server.lines[-1]["access"]) == (0, "this machine or container only")
         mapped = {"Host": "localhost:4566", "Content-Type": "application/x-www-form-urlencoded"}
         with urlopen(Request(server.endpoint, b"Action=CreateQueue&QueueName=orders", mapped)) as answer:
@@ -117,4 +119,5 @@ def test_the_image_serves_is_healthy_stops_and_keeps_its_data(tmp_path):
 
     make_certificate(tmp_path)
     with serving_by([*words, *tls_flags(tmp_path)], tmp_path, env) as server:
+        wait_until(lambda: check_health() == 0)
         assert (check_health(), server.lines[-1]["queues"]) == (0, 1)
