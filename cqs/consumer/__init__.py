@@ -1,4 +1,5 @@
-"""Background jobs on a pool: QuiCK's consumer (section 6 of the paper), and the API that enqueues for it.
+"""The library for background jobs. A task is a registered function, and a job is one call of it, which waits as a
+message in a pool. The workers follow section 6 of the paper "QuiCK: A Queuing System in CloudKit".
 
     app = App(pool="jobs")
 
@@ -9,7 +10,8 @@
 
 `cqs work myapp:app` runs the jobs; `cqs.consumer.consumer` shows how the parts work together.
 
-The full names of `job`'s exceptions are stored with results, and `pools` names a logger, so neither module may move.
+The modules `job` and `pools` must not move: stored results hold the full names of the exceptions in `job`, and a logger
+is named after `pools`.
 """
 
 from cqs.consumer.app import App

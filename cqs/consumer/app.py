@@ -1,4 +1,9 @@
-"""An application: its tasks, and the pool that holds their jobs."""
+"""Defines `App`, through which an application declares its tasks, cancels jobs and reads their results.
+
+A task is a registered function, and a job is one call of it. A job's zone is its message group in the pool, and its
+optional key prevents duplicates in that zone. An outbox is a table in the application's database, where jobs commit
+with the application's data before they are sent.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,7 @@ class App(Registry):
     """Holds an application's tasks and hooks, and connects them to the pool in which their jobs wait. `pool` is a name
     or a URL. Nothing is connected before the first use, so the endpoint and keys may come into the environment later,
     as in tests. An enqueue or a cancel fails after `enqueue_timeout` seconds. With an `outbox`, jobs can be enqueued in
-    the application's transactions. Raises ConfigError for a pool that can't be one."""
+    the application's transactions. Raises ConfigError if `pool` is not a valid name or URL of a standard queue."""
 
     def __init__(
         self,
@@ -93,8 +98,8 @@ class App(Registry):
         """Registers a function, plain or async, that gets each `Job` that fails for good, and its `Failure`. It is
         called at least once, before the job becomes a dead letter, and has ten seconds.
 
-        A hook that raises or takes longer is logged and not repeated. None runs for a job that the server removes, as
-        when the pool's retention ends.
+        A hook that raises or takes longer is logged and not repeated. No hook runs for a job that the server removes,
+        as when the pool's retention ends.
         """
         try:
             inspect.signature(hook).bind(None, None)
@@ -126,7 +131,7 @@ class App(Registry):
         return middleware
 
     def add_service(self, service: Service) -> None:
-        """Makes each worker run this in the background, once."""
+        """Makes each worker run this service in a background thread. Adding the same service again does nothing."""
         if service not in self.hooks.services:
             self.hooks.services.append(service)
 
@@ -135,8 +140,8 @@ class App(Registry):
         self._producer.endpoint = _join(endpoint)
 
     async def send(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:  # noqa: ASYNC109
-        """Sends jobs in batches, past middleware and outbox, and returns the id or the failure of each. `timeout` is
-        for each call, and a pool that does not answer is called once."""
+        """Sends jobs in batches, bypassing middleware and outbox, and returns the id or the failure of each job.
+        `timeout` applies to each call. A pool that does not answer is not called again for the remaining batches."""
         return await self._producer.send_all(jobs, timeout)
 
     def send_sync(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:
@@ -153,14 +158,16 @@ class App(Registry):
         task: Task[..., Any] | str | None = None,
     ) -> str:
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
-        "in_flight" if a worker has it and goes on. A job that has a new message or came through the outbox is searched
-        for, in `zone` if that is given; "unknown" means that the pool was too deep, and the job may still run. Raises
-        NotAPool, CallFailed, or the error of the outbox's database.
+        "in_flight" if a worker has it and goes on. If the job came through the outbox, or has been copied into a new
+        message, the server searches the pool for it, or only `zone` if that is given. The result "unknown" then means
+        that the pool was too deep, and the job may still run. Raises NotAPool, CallFailed, or the error of the outbox's
+        database.
 
-        Pass the job's `task`, or its name, if that has its own keys or pool. Tasks may use one key for different jobs,
-        so none is guessed: a key that is not found, and may be a task's, gives a warning.
+        Pass the job's `task`, or its name, if the task has its own keys or pool. The task is never guessed, since tasks
+        may use one key for different jobs. You get a warning if a key is not found and may belong to such a task.
 
-        Pass `pool` if the job is in another one. A committed job that is still in the outbox is found only by its id.
+        Pass `pool` if the job is not in the app's pool. A committed job that is still in the outbox is found only by
+        its id.
         """
         if self._may_be_in_outbox(id) or self.hooks.results:
             return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool, task=task)
@@ -218,8 +225,8 @@ class App(Registry):
             warnings.warn(text, stacklevel=3)
 
     def _may_be_in_outbox(self, id: str | None) -> bool:
-        """Returns whether to ask the outbox for the job, which a message's id rules out. An application's own outbox
-        need not have `cancel`."""
+        """Returns whether to ask the outbox for the job. A job whose id is a message id never was in an outbox, and a
+        custom outbox need not have `cancel`."""
         return isinstance(id, str) and ids.parse(id) is None and hasattr(self.hooks.outbox, "cancel")
 
     async def get_result(self, id: str) -> JobResult | None:

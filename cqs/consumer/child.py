@@ -1,4 +1,5 @@
-"""A child process of `cqs work --processes`; `cqs.consumer.execution.processes` shows what parent and child say."""
+"""The program of a child process of `cqs work`: it imports the application, and runs the jobs that its parent sends
+over a socket. `cqs.consumer.execution.processes` is the parent's side, and shows the protocol."""
 
 from __future__ import annotations
 
@@ -33,7 +34,8 @@ from cqs.util.frames import framed, take_frames
 from cqs.util.system import read_resident_bytes
 
 _PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""A service manager may send them to all processes; the parent decides when its children stop."""
+"""The signals that a child ignores. A service manager may send them to all processes, but the parent decides when its
+children stop."""
 
 
 def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target: str, endpoint: str) -> None:

@@ -1,6 +1,8 @@
-"""Lets only a job's own handler record it as completed, and only while the worker holds its lease.
+"""Guards the record that marks a job as completed. A handler writes this record in its own database transaction, by
+calling the outbox's `complete`, so that a second run of the job can skip the work.
 
-A job has one record. Code that shared it would find it taken, and skip its own work as if that had been done.
+Only the job's own handler may write it, and only while the job is reserved for this worker. A job has one record, so
+other code that used it would find it written, and wrongly skip its own work.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ _CALLED: ContextVar[str] = ContextVar("called", default="")
 """The task that the current job is calling as a plain function."""
 _HOOK = "a failure hook"
 _RECORDED: ContextVar[set[str]] = ContextVar("recorded")
-"""Has the job's id once this call of the handler has recorded it. Shared with the threads and tasks that it starts."""
+"""Holds the job's id once this call of the handler has recorded the job. Threads and tasks that the handler starts
+share the set."""
 
 
 def begin_call() -> None:
@@ -35,7 +38,8 @@ def begin_hooks() -> None:
 
 def record_completion(insert: Callable[[str], bool]) -> bool:
     """Records the current job as completed by calling `insert` with its id, and returns whether the record is new.
-    Raises LookupError outside a job, in a failure hook and in a task that a job calls as a function, and LeaseLost."""
+    Raises LookupError outside a job, in a failure hook and in a task that a job calls as a function. Raises LeaseLost
+    if the job is no longer this worker's."""
     job, recorded = get_current_job(), _RECORDED.get(set())
     if (called := _CALLED.get()) is _HOOK:
         raise LookupError(f"the job {job.id} has failed, so a failure hook can't complete it")

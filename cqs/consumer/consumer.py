@@ -1,4 +1,6 @@
-"""One consumer: QuiCK's scanner, manager and workers, on two event loops.
+"""Connects the parts of a consumer, which runs the jobs of some pools. The scanner receives jobs, the manager holds
+their leases, and the workers call their handlers, as in the QuiCK paper. A lease hides a job from other consumers for
+as long as it is extended. The parts run on two event loops:
 
                  the manager's thread                        the caller's loop
     pools ──► scanner ──► manager ─────────── take ────────► workers ──► a runner: here, or in child processes
@@ -40,16 +42,18 @@ CONCURRENCY = 16
 LEASE_S = 15
 GRACE_S = 25
 ACKNOWLEDGE_S_MAX = 3.0
-"""How long the last changes of leases are tried. With the grace period, within the 30 s that Kubernetes allows."""
+"""How long a stopping consumer tries to report its last outcomes. Together with the grace period, this stays within the
+30 s that Kubernetes allows."""
 SERVICES_STOP_S_MAX = 1.0
 STATUSES_S_MIN = 0.5
-"""Status writes that are owed get the rest of the grace period, and at least this."""
+"""The least time that a stopping consumer waits for pending writes of job statuses. It waits for the rest of the grace
+period if that is longer."""
 _log = structlog.get_logger("cqs.consumer")
 
 
 class Consumer:
     """Receives jobs from pools, runs their handlers, and reports the outcomes to the server. It can be run only once.
-    Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used.
+    Raises ValueError for an invalid concurrency or lease, and TypeError for a task whose annotations can't be used.
 
     Jobs keep running through a pair's takeover, but with a lease under 12 seconds another worker may get them.
     """
@@ -70,17 +74,18 @@ class Consumer:
         self._hooks = hooks
         self.locations = locations
         self.runner: Runner | None = None
-        """Set before `run`, for handlers to run elsewhere than in this process."""
+        """The runner that calls the handlers. Set it before `run` if they are to run outside this process."""
         self.keeper: Keeper | None = None
-        """Set before `run`, for leases to last while a handler holds the interpreter's lock."""
+        """The helper process that extends leases while a handler holds the interpreter's lock. Set it before `run`."""
         self.on_started: Callable[[], None] = lambda: None
         """Called when the start hooks have run and the services have started, before any job is fetched."""
         self.on_stuck: Callable[[], None] = lambda: None
-        """Called when handlers that can't be stopped hold workers, or a task, that only a new process would free."""
+        """Called when handlers that can't be stopped use up the workers or a task's concurrency, so that only a restart
+        helps."""
         self.on_blocked: Callable[[], None] = self._give_up
         """Called in another thread when the handlers' event loop is stuck."""
         self.is_reporting = False
-        """Set before `run`, for `cqs workers` to show this consumer."""
+        """Whether this consumer sends the reports that `cqs workers` shows. Set it before `run`."""
         self._concurrency = concurrency
         self._unsafe = sorted(name for name, handler in handlers.items() if handler.is_interrupted_anywhere)
         self._has_given_up = False
@@ -240,7 +245,8 @@ async def _stop_services(services: Sequence[ServiceThread]) -> None:
 
 
 async def _wait_for(*futures: concurrent.futures.Future[Any]) -> None:
-    """Waits until one is done. Unlike `asyncio.wrap_future`, this cancels none: another thread may wait too."""
+    """Waits until any of the futures is done. Unlike `asyncio.wrap_future`, it never cancels them, since another thread
+    may wait too."""
     loop, done = asyncio.get_running_loop(), asyncio.Event()
 
     def notify(_: object) -> None:

@@ -1,5 +1,5 @@
-"""Ends a forked process where it leaves the application's code. Beyond that it would be a second worker, with copies of
-the first one's jobs and connections."""
+"""Ends a process that a handler or hook has forked, as soon as it returns from the application's code. Otherwise it
+would go on as a second worker, with copies of this worker's jobs and connections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A job as its sender and its handler see it, and the exceptions by which a handler ends one."""
+"""The value types of a job (to be sent, running, failed, and its stored result), and the exceptions of handlers.
+
+A job is one call of a task, whose function is its handler. A job's zone is its message group, written TENANT or
+TENANT/ANYTHING. Its optional key prevents duplicates within that zone.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
     headers: dict[str, str] = {}
     trace: dict[str, str] = {}
     id: str = ""
-    """Becomes `Job.id` instead of the message's id, so that two sends can be one job."""
+    """The job's own id, if any. It becomes `Job.id` instead of the message's id, so that two sends can be one job."""
     expires_ms: int = 0
     tick_ms: int = 0
     send_before_ms: int | None = None
@@ -90,12 +94,13 @@ class Job:
     attempt: int
     """The attempt's number, from 1. In-line retries belong to one attempt."""
     is_cancelled: bool = False
-    """Its time is up, its lease is lost, or the worker is exiting. A handler in a thread should see this and return."""
+    """True once the job has timed out, its lease is lost, or the worker is exiting. A handler in a thread should check
+    this and return."""
     task: str = ""
     headers: dict[str, str] = field(default_factory=dict)
     """What the sender's middleware has added."""
     scheduled_at: datetime | None = None
-    """The tick of a periodic job, in UTC."""
+    """The time for which a periodic job was scheduled, in UTC."""
     received_ms: int = field(default=0, kw_only=True, repr=False)
     """When the server handed out this delivery, by its clock. Set only if the app keeps results."""
 
@@ -113,7 +118,7 @@ class Failure:
     reason: str
     """The dead letter's reason, such as "ValueError: no such user"."""
     traceback: str
-    """Empty unless the handler raised an exception."""
+    """The traceback as text; empty unless the handler raised an exception."""
     arguments: dict[str, Any]
     """The job's arguments, by name. Empty if they do not fit the task."""
     exception: str = ""
@@ -122,7 +127,8 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class JobError:
-    """Describes one failure in a job's stored result. The members are those of `Failure`."""
+    """Describes one failure in a job's stored result. It has the reason, the traceback, and the dotted path of the
+    exception's class."""
 
     reason: str
     traceback: str

@@ -12,14 +12,14 @@ import structlog
 from cqs.util.plural import counted
 
 TEXT_LENGTH_MAX = 32_000
-"""Characters of one field, such as a traceback."""
+"""The most characters that are logged of one field, such as a traceback."""
 _log = structlog.get_logger("cqs.consumer")
 _NO_LAST_RESORT = logging.NullHandler()
 
 
 def log_failure(event: str, error: BaseException | None = None, **fields: object) -> None:
-    """Logs an error once in each place: handlers that write to the console skip it, since structlog prints it there.
-    An exception that can't be formatted, or a handler that raises, does not keep the caller from ending its job."""
+    """Logs an error through both structlog and standard `logging`. The console handlers of `logging` skip it, since
+    structlog prints it there. Errors of the logging itself are swallowed, so that the caller can still end its job."""
     try:
         _emit(event, error, fields)
     except Exception as failure:

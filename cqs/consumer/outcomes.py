@@ -1,4 +1,4 @@
-"""What becomes of a job after a delivery.
+"""Decides the outcome of a job's delivery: whether the job is completed, postponed, retried or dead-lettered.
 
 The server's receive count is the only record of a job's past. Failures raise it up to the task's number of attempts;
 only deliveries that end without an outcome, as when a worker crashes, raise it further:
@@ -18,10 +18,12 @@ from cqs.consumer.log import log_failure
 from cqs.consumer.transport.source import REASON_LENGTH_MAX, Change
 
 SUSPECT_CRASHES, CRASHES_MAX = 5, 10
+"""The numbers of crashes beyond which a job always runs alone, and beyond which it becomes a dead letter."""
 HOOK_CRASHES_MAX = 3
-"""After so many more, the failure hooks are taken for the cause, and skipped."""
+"""The number of crashes beyond CRASHES_MAX after which the failure hooks are taken for the cause, and skipped."""
 COUNTED_ATTEMPTS_MAX = 20
-"""With unlimited retries, later failures are not counted, so that they never reach the pool's maxReceiveCount."""
+"""The most failures that are counted for a task with unlimited retries, so that its jobs never reach the pool's
+maxReceiveCount."""
 
 
 class Outcome(NamedTuple):
@@ -42,6 +44,7 @@ class ProcessDied(Exception):
 
 COMPLETED = Outcome("completed", Change("complete"))
 GIVEN_BACK = Outcome("given_back", Change("requeue", 0, is_attempt=False))
+"""The outcome that returns a job to its pool at once, without counting an attempt."""
 
 
 def count_crashes(handler: Handler, job: Job) -> int:

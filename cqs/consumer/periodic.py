@@ -1,4 +1,6 @@
-"""Makes one job of each tick of a periodic task, with any number of workers, and with no leader or state.
+"""Makes one job for each tick of a periodic task, with any number of workers, and with no leader or state. A tick is a
+time that matches the task's cron expression. This rests on keys: within a zone (a message group of the pool), the
+server holds at most one job with a given key.
 
 Every worker enqueues the coming ticks as delayed jobs, with the tick as their key. A key is free again when its job has
 finished, so the server accepts such a send only while the job can't have started:
@@ -10,12 +12,12 @@ finished, so the server accepts such a send only while the job can't have starte
 
 All ticks wait in one zone, since that is where the workers of every version compare keys. A worker that receives one
 forwards it to the zone of its task, so that tasks take turns. If a task forbids overlap, all its jobs have one key
-there. Workers that are full receive no ticks, so such a job also cancels, just before it frees that key, the ticks that
-have come due since its own.
+there. Busy workers receive no ticks, so such a job also cancels the ticks that have come due since its own tick, just
+before it frees that key.
 
 A distant tick would outlive the pool's retention. Until it is near, its key is held by a reminder: the same job, but
-due earlier, and sent anew by each worker that receives it. A reminder expires before its tick, so a version that knows
-none does not run it, and then enqueues the tick itself.
+due earlier, and sent anew by each worker that receives it. A reminder expires before its tick, so an older worker that
+knows no reminders does not run it, and then enqueues the tick itself.
 """
 
 from __future__ import annotations
@@ -38,9 +40,11 @@ from cqs.errors import CqsError
 
 INTERVAL_S = 10
 MARGIN = timedelta(seconds=8)
-"""Covers a send's wait for its key, and the difference between the clocks of nodes."""
+"""How long before a tick the server stops accepting its job. This covers a send's wait for its key, and the difference
+between the clocks of nodes."""
 NEAREST, LEAD, HORIZON = timedelta(seconds=10), timedelta(seconds=30), timedelta(days=1)
-"""Enqueued are the ticks from NEAREST to LEAD and the next one; beyond HORIZON, its reminder."""
+"""A worker enqueues the ticks that lie NEAREST to LEAD ahead, and the next tick after those. For a tick beyond HORIZON,
+it enqueues a reminder."""
 _CANCELS_MAX = 100
 """The most ticks that one call cancels."""
 _log = structlog.get_logger("cqs.consumer")
@@ -143,7 +147,8 @@ def log_duplicate(handler: Handler, body: Body) -> None:
 
 
 async def skip_overlapped(handler: Handler, body: Body, ended_ms: int, client: AsyncClient, url: str) -> None:
-    """Cancels the waiting ticks between that of this job and its end, by the server's clock. Raises CallFailed."""
+    """Cancels the waiting ticks that came due between this job's tick and `ended_ms`, which is by the server's clock.
+    Raises CallFailed."""
     if handler.schedule is None or not _is_scheduled(handler, body):
         return
     later = handler.schedule.list_ticks(_to_time(body.tick_ms))

@@ -1,4 +1,5 @@
-"""Jobs in SQLAlchemy's transactions, blocking or async."""
+"""The transactional outbox for SQLAlchemy, blocking or async. A job is written to a table in the application's
+transaction, and a background thread sends it to its pool after the commit."""
 
 from __future__ import annotations
 
@@ -89,15 +90,15 @@ def define_results_table(metadata: sa.MetaData) -> sa.Table:
 
 class SQLAlchemyOutbox:
     """Stores jobs in SQLAlchemy's transactions, so that a job is sent only if its transaction commits. Pass it to
-    `App(outbox=...)`. Takes the jobs whose `transaction` is a session or connection on the database of `engine`, or of
-    one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the PostgreSQL
-    `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError. With
-    `keep_results`, the first database and schema keeps each job's result for that long. Raises ConfigError for a
-    database that can't be used.
+    `App(outbox=...)`. It adds its tables to `metadata`. It stores every job whose `transaction` is a session or
+    connection on the database of `engine`, which may be a list of engines. `schemas` lists the PostgreSQL schemas that
+    have an outbox in each database, where None is a new connection's default. An enqueue anywhere else raises
+    ConfigError. With `keep_results`, the first database and schema keeps each job's result for that long. Raises
+    ConfigError for a database that can't be used.
 
-    `keep_completed` must outlast any duplicate of a job. The default covers 14 days in the pool, 14 in the dead-letter
-    queue, and 14 in the pool again. A row that the server refuses is tried again within five minutes, and a job that is
-    due beyond the pool's retention waits in the table.
+    `keep_completed` is how long the records of `complete` are kept, and must outlast any duplicate of a job. The
+    default covers 14 days in the pool, 14 in the dead-letter queue, and 14 in the pool again. A row that the server
+    refuses is tried again within five minutes, and a job that is due beyond the pool's retention waits in the table.
 
     An SQLite database must be a file, and `schema_translate_map` does not apply to the outbox's tables.
     """
@@ -156,9 +157,9 @@ class SQLAlchemyOutbox:
         return cancel(self._databases, job_id, cancel_in_pool)
 
     def complete(self, transaction: Session | scoped_session[Any] | sa.Connection) -> bool:
-        """Records the current job in this transaction. Returns False if an earlier run has committed, and the handler
-        should then do nothing. Raises LookupError outside a job, LeaseLost, and ValueError for a connection that
-        commits each statement.
+        """Records the current job as completed in this transaction. Returns False if an earlier run has committed, and
+        the handler should then do nothing. Raises LookupError outside a job, LeaseLost if the job is no longer this
+        worker's, and ValueError for a connection that commits each statement.
 
         If another run of the job has called it, this waits until that run commits or rolls back.
         """
@@ -218,7 +219,8 @@ class _Connector:
     def __init__(self, engine: sa.Engine) -> None:
         self._engine = engine
         self._pools: dict[int, sa.Pool] = {}
-        """By process, and made late, so as to have the listeners that the application adds."""
+        """The connection pools, by process id. Each is made at first use, so that it has the listeners that the
+        application adds."""
         sa.event.listen(engine, "engine_disposed", lambda _: self.close())
 
     def run(self, function: Callable[[sa.Connection], Rows]) -> Rows:

@@ -1,4 +1,5 @@
-"""A task as senders see it."""
+"""Defines `Task`, the wrapper of a function through which an application enqueues jobs. A job goes straight to its
+pool, or first into the outbox, a table that commits with the application's transaction."""
 
 from __future__ import annotations
 
@@ -75,11 +76,12 @@ class Task(Generic[P, R]):
     ) -> Self:
         """Returns a copy that enqueues with these options, and with those that it had.
 
-        `zone` is TENANT or TENANT/ANYTHING. `priority` orders a zone's jobs, from 0 (first) to 9. A job starts no
-        sooner than after `delay` seconds (rounded up), or than `at`. While a job with this `key` exists in the zone,
-        enqueueing another does nothing, or raises DuplicateJob if `if_duplicate` says so. With a `transaction`, the job
-        is stored in the app's outbox, and exists only if that commits; its key is compared later, so nothing is raised.
-        False sends it at once. `headers` arrive as `Job.headers`. Raises ValueError for options that can't be used.
+        `zone` is the job's message group, written TENANT or TENANT/ANYTHING. `priority` orders a zone's jobs, from 0
+        (first) to 9. A job starts no sooner than after `delay` seconds (rounded up), or than `at`. While a job with
+        this `key` exists in the zone, enqueueing another does nothing, or raises DuplicateJob if `if_duplicate` says
+        so. With a `transaction`, the job is stored in the app's outbox, and exists only if that commits; its key is
+        compared later, so nothing is raised. False sends it at once. `headers` arrive as `Job.headers`. Raises
+        ValueError for options that can't be used.
         """
         delay_s = delay.total_seconds() if isinstance(delay, timedelta) else delay
         if delay_s is not None and at is not None:

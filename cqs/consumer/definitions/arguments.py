@@ -1,4 +1,5 @@
-"""Carries a function's arguments as JSON. Each arrives as it was sent, or as its annotation says, or is refused.
+"""Encodes a job's arguments as JSON, and decodes them for the task's function. An argument must arrive unchanged, or
+converted to its annotated type; otherwise the sender refuses it.
 
 JSON does not say whether a string was bytes, a date or a UUID; only an annotation can. So the sender decodes what it
 has encoded, as a worker will, and compares.
@@ -34,7 +35,7 @@ class Arguments:
     stored under its name, also those of `**kwargs`. Those of `*args` are a list called `*`."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
-        """Raises TypeError for an annotation that can't be used."""
+        """Reads the function's signature. Raises TypeError for an annotation that can't be used."""
         self._signature = read_signature(function)
         namespace = getattr(inspect.unwrap(function), "__globals__", {})
         self._codecs: dict[str, _Codec] = {}
@@ -159,7 +160,7 @@ def _has_model(annotation: object) -> bool:
 
 
 def _simplify(value: Any) -> object:
-    """Returns what is encoded for a value that msgspec does not know."""
+    """Converts a value that msgspec can't encode into plain data."""
     if _is_model(type(value)):
         return value.model_dump(mode="json", by_alias=True, round_trip=True, exclude=_find_unset(value))
     if isinstance(value, str):

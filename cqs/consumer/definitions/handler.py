@@ -1,4 +1,5 @@
-"""A task as workers see it: its function, its policy, and the body of its messages.
+"""Defines `Handler`, which is a task's function with its policy for retries and timeouts, and `Body`, the JSON of a
+job's message:
 
     {"task": "reindex", "args": {"document_id": "4"}}
 
@@ -32,7 +33,8 @@ _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
 
 class Body(msgspec.Struct, omit_defaults=True):
-    """Holds the JSON body of a job's message. The members are those of `PreparedJob`."""
+    """Holds the JSON body of a job's message. `id` replaces the message's id as the job's id. `expires_ms` is the
+    deadline for starting the job, and `tick_ms` the scheduled time of a periodic job; 0 means none."""
 
     task: str
     args: msgspec.Raw = msgspec.Raw(b"{}")
@@ -81,12 +83,12 @@ class Handler:
     overlap: bool
     hooks: Hooks = field(default_factory=Hooks, init=False)
     producer: JobSender | None = field(default=None, init=False)
-    """Set by the app that takes the task, with `hooks`, and with `pool` if that is empty."""
+    """Sends the task's jobs. The app that takes the task sets this field, `hooks`, and an empty `pool`."""
     enters_middleware: bool = field(default=False, init=False)
-    """The function is async, and calls `enter_plain_middleware` itself, in a thread."""
+    """Whether the function is async and calls `enter_plain_middleware` itself, in a thread."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a policy, and TypeError for a function, that can't be used."""
+        """Raises ValueError for an invalid policy, and TypeError for a function that can't be a task."""
         optional = ("retries", "timeout", "soft_timeout", "concurrency", "expires")
         for option in ("inline_retries", "backoff", "max_backoff", *optional):
             if not isinstance(value := getattr(self, option), Number) and not (value is None and option in optional):
@@ -119,6 +121,7 @@ class Handler:
             raise TypeError(f"task {self.name}: a generator can't be a task")
         self.is_async = inspect.iscoroutinefunction(self.function)
         self.is_interrupted_anywhere = self.soft_timeout is not None and not self.is_async
+        """Whether a soft timeout may raise an exception at any instruction of the function."""
         for parameter in read_signature(self.function).parameters.values():
             is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
             if self.schedule is not None and parameter.default is parameter.empty and not is_variadic:
@@ -139,7 +142,7 @@ class Handler:
         _ = self._arguments
 
     def qualify_key(self, key: str) -> str:
-        """Returns the key as the server knows it."""
+        """Returns a job's deduplication key as it is sent: with the task's name in front, if `key_scope` is "task"."""
         return f"{self.name}:{key}" if self.key_scope == "task" else str(key)
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
@@ -152,14 +155,15 @@ class Handler:
             raise TypeError(f"the arguments do not fit {self.name}: {error}") from error
 
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
-        """Returns the function's arguments, by name. Raises as `Arguments.decode`."""
+        """Returns the function's arguments, by name. Raises UnknownArgument, TypeError, ValueError, or whatever an
+        annotated class raises."""
         return self._arguments.decode(arguments)
 
     def is_expired(self, body: Body, now_ms: float) -> bool:
         return 0 < body.expires_ms <= now_ms
 
     def call(self, job: Job, arguments: dict[str, Any], limit: AbstractContextManager[None]) -> object:
-        """Runs a plain function inside the plain middleware and, within that, the limit."""
+        """Runs a plain (not async) function inside the plain middleware. `limit` enforces the soft timeout."""
         if is_obsolete(job, self.schedule):
             return None
         result = None

@@ -1,4 +1,4 @@
-"""Where an application adds its own code to enqueues, jobs and workers."""
+"""The extension points of an app: hooks, middleware, background services, the outbox, and the store of results."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ class Service(Protocol):
 
 
 class Outbox(Protocol):
-    """Stores jobs in the application's transactions."""
+    """Stores jobs in a table of the application's database, so that they commit with its data and are sent
+    afterwards."""
 
     def install(self, app: Any) -> None:
         """Adds to the `App` the services that send the stored jobs."""
@@ -63,7 +64,7 @@ class Ending(Protocol):
 
 class Results(Protocol):
     """Keeps the status and result of jobs. A write never raises: one that fails is retried in the background, and
-    logged if it is given up. It is waited for briefly, by the method or through the future that this returns."""
+    logged if it is given up. A method either waits briefly for its write, or returns a future for that wait."""
 
     def get(self, job_id: str) -> JobResult | None:
         """Reads the job's status and result, or returns None if it is unknown. The call blocks. Raises ConfigError for
@@ -92,7 +93,7 @@ class Results(Protocol):
     def record_end(self, job: Job, outcome: Ending) -> Future[None]: ...
 
     async def finish(self, wait_s: float) -> None:
-        """Waits for the writes that are owed, and logs those that remain."""
+        """Waits up to `wait_s` for the pending writes, and logs those that remain."""
 
 
 @dataclass
@@ -118,7 +119,7 @@ class Hooks:
             await self._call(hook)
 
     async def stop(self) -> None:
-        """Calls all hooks, the last first, and logs their failures."""
+        """Calls all stop hooks, the last first, and logs their failures."""
         for hook in reversed(self.on_stop):
             try:
                 await self._call(hook)
@@ -129,7 +130,8 @@ class Hooks:
         return self.on_failure if outcome in ("dead", "expired") else ()
 
     async def report(self, job: Job, failure: Failure) -> None:
-        """Calls the hooks side by side, so that one that hangs keeps no other from running. Logs their failures."""
+        """Calls the failure hooks side by side, so that one that hangs keeps no other from running. Logs their
+        failures."""
 
         async def call(hook: Callable[[Job, Failure], object]) -> None:
             try:

@@ -1,4 +1,5 @@
-"""Declares tasks: for an app, or apart from any, until one discovers them."""
+"""The decorators that turn functions into tasks. `App.task` adds a task to one app. `shared_task` needs no app: its
+tasks wait until an app discovers their module."""
 
 from __future__ import annotations
 
@@ -79,17 +80,19 @@ class Registry(ABC):
 
         After `soft_timeout` seconds, a plain function gets SoftTimeout and an async one is cancelled. It may clean up.
 
-        A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
-        its key that has not finished or, if `key_until` says so, has not started.
+        A job's key prevents duplicates within its zone (message group). All tasks share these keys, unless `key_scope`
+        is "task". An enqueue is a duplicate while a job with the same key has not finished or, with
+        `key_until="started"`, has not started.
 
-        With a `cron` expression, workers make one job of each of its ticks in `timezone`. Without `overlap`, they skip
-        a tick while the job of an earlier one has not finished.
+        With a `cron` expression, workers make one job for each tick, which is a time that the expression matches in
+        `timezone`. Without `overlap`, they skip a tick while the job of an earlier one has not finished.
 
         The syntax is that of cronsim, where an optional sixth field at the front gives the seconds. Workers enqueue the
-        ticks of the next 30 seconds and the first after those, again if one is cancelled. A tick that none could
-        enqueue ten seconds ahead is logged as `tick_skipped`. After a change of `cron`, the job that was enqueued ahead
-        is dropped ten minutes after its tick. A fixed time of day runs once if the clocks repeat it, and at their
-        change if they skip it. If the hour or minute begins with `*`, the task runs whenever the clocks show a match.
+        ticks of the next 30 seconds and the first after those, and enqueue a cancelled tick again. A tick that no
+        worker could enqueue ten seconds ahead is logged as `tick_skipped`. After a change of `cron`, the job that was
+        enqueued ahead is dropped ten minutes after its tick. A fixed time of day runs once if the clocks repeat it, and
+        at their change if they skip it. If the hour or minute begins with `*`, the task runs whenever the clocks show a
+        match.
 
         `overlap=False` does not cover jobs that you enqueue yourself, or a thread that outlives its `timeout`. Busy
         workers skip a tick with CancelMessages, which only the pool's own account may call. If that fails, they log

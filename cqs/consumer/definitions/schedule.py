@@ -1,4 +1,5 @@
-"""The ticks of a cron expression in a time zone. Changes of daylight saving time follow Debian's cron."""
+"""Computes when a periodic task is due. Each time that matches its cron expression is called a tick. Changes of
+daylight saving time follow Debian's cron."""
 
 from __future__ import annotations
 
@@ -14,13 +15,15 @@ from cronsim import CronSim, CronSimError
 from cqs.consumer.job import Job, Snooze
 
 PERIODIC_ZONE = "cqs.periodic"
+"""The message group in which the jobs of coming ticks wait."""
 DEPLOYMENT = timedelta(minutes=10)
-"""For so long after a tick that a worker does not know, a worker with another schedule may want its job."""
+"""How long a job is kept after its tick if the tick is not in this worker's schedule. During a deployment, another
+worker may have a newer schedule."""
 _SNOOZE_S = 30
 _YEARS_MAX = 50
-"""Ends the search for an expression that matches only times that the clocks skip."""
+"""How far ahead ticks are sought. An expression may match only times that the clocks skip."""
 _SHIFT_MAX = timedelta(hours=3)
-"""Clocks go back by less."""
+"""An upper bound on how far a time zone sets its clocks back."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -28,7 +31,7 @@ class Schedule:
     """Computes a periodic task's ticks: the times at which its cron expression says that it is due."""
 
     def __init__(self, task: str, cron: str, timezone: str | tzinfo) -> None:
-        """Raises ValueError, which names the task."""
+        """Checks the expression and the time zone. Raises ValueError, which names the task."""
         try:
             self._zone = timezone if isinstance(timezone, tzinfo | None) else ZoneInfo(timezone)
         except (ZoneInfoNotFoundError, TypeError, ValueError, OSError) as error:
@@ -53,7 +56,8 @@ class Schedule:
                 yield (after := tick)
 
     def _match(self, after: datetime, choose: Callable[[list[datetime]], datetime]) -> Iterator[datetime]:
-        """Matches readings of the wall clock, and takes one of the two moments of a repeated one. May start early."""
+        """Yields the moments at which the wall clock matches the expression; the first may lie before `after`. If the
+        clocks repeat a reading, `choose` picks one of its two moments."""
         start = min(self._read_clock(after), self._read_clock(after + _SHIFT_MAX) - _SHIFT_MAX)
         for reading in CronSim(self._cron, start):
             if reading.year > start.year + _YEARS_MAX:

@@ -1,7 +1,7 @@
 """A backend for Django's Tasks framework: `django.tasks`, or its backport `django_tasks` if that is an installed app.
 
-Each Django task becomes a task of an `App` when it is defined. A worker never imports what a message names. For
-`using(backend=...)` with other options, it becomes another one, called PATH@ALIAS.
+Each Django task becomes a task of an `App` when it is defined. A worker never imports what a message names. If a caller
+picks a backend with other options by `using(backend=...)`, the job goes to a second task of the app, called PATH@ALIAS.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ _Base: Any = import_string(f"{_PACKAGE}.backends.base.BaseTaskBackend")
 _BaseTask: Any = _framework.Task
 _InvalidTask = getattr(_exceptions, "InvalidTask", None) or _exceptions.InvalidTaskError
 _CHOICES = "cqs.django"
-"""The header with what the caller has changed by `using`."""
+"""The name of the job's header that holds the options which the caller has changed with Django's `using`."""
 _Status = _framework.TaskResultStatus
 _registered: dict[tuple[App, str], Task[..., object]] = {}
-"""Shared, because Django makes a backend for each thread."""
+"""The registered tasks, by app and name. The table is global, because Django makes a backend for each thread."""
 _defined: dict[tuple[App, str], Any] = {}
 """Django's tasks, by their dotted paths."""
 _registering = threading.Lock()
@@ -72,7 +72,8 @@ class DjangoTask(_BaseTask):
 
 class Backend(_Base):
     """Enqueues the tasks of Django's Tasks framework as jobs of an `App`. The option `app` is the dotted path of an
-    `App`; the others are those of `App.task`. A queue is a zone.
+    `App`; the others are those of `App.task`. Django's queue name becomes the job's zone, which is its message group in
+    the pool.
 
     For other options or another `pool`, add a second backend. A `soft_timeout` moves all plain tasks of its backend
     into child processes. An async task has its own thread and event loop, and async middleware does not run around it.
@@ -281,8 +282,8 @@ def _read_choices(declared: Any, headers: Mapping[str, str]) -> Any:
 
 
 def _convert_status(stored: JobResult) -> tuple[object, list[Any]]:
-    """Returns a job's status and errors in Django's types. Django expects the class of an exception in each, and one
-    for each job that has failed."""
+    """Returns a job's status and errors in Django's types. Django expects the class of an exception in each error, and
+    an error for each job that has failed."""
     errors = [(one.exception or "cqs.consumer.PermanentError", one.traceback or one.reason) for one in stored.errors]
     if stored.status == "cancelled":
         errors.append(("concurrent.futures.CancelledError", "the job was cancelled"))

@@ -1,4 +1,5 @@
-"""The tables of `cqs.consumer.outbox`, for migrations and for looking at them."""
+"""Django's models of the job library's tables, for migrations and for inspection. The library itself uses plain SQL
+(`cqs.consumer.outbox`)."""
 
 from django.db import models
 

@@ -1,4 +1,5 @@
-"""Jobs in Django's transactions."""
+"""The transactional outbox for Django. A job is written to a table in the application's transaction, and a background
+thread sends it to its pool after the commit."""
 
 from __future__ import annotations
 
@@ -29,15 +30,15 @@ _log = logging.getLogger("cqs.consumer")
 
 class DjangoOutbox:
     """Stores jobs in Django's transactions, so that a job is sent only if its transaction commits. Pass it to
-    `App(outbox=...)`. Takes the jobs that are enqueued in a transaction of the database `using`, and with
-    `transaction=True` also those outside one. With a list of databases, it takes those of each, `transaction` may name
-    one, and an enqueue in a transaction of any other raises ConfigError. In each database, jobs may be in each of the
-    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too. With
-    `keep_results`, the first database and schema keeps each job's result for that long.
+    `App(outbox=...)`. It stores every job that is enqueued in a transaction of the database `using`, and any job that
+    has `transaction=True`. If `using` is a list, a job's `transaction` may name one of these databases, and an enqueue
+    in a transaction of an unlisted database raises ConfigError. `schemas` lists the PostgreSQL schemas that have an
+    outbox in each database, where None is a new connection's default. An enqueue in another schema raises ConfigError
+    too. With `keep_results`, the first database and schema keeps each job's result for that long.
 
     If several listed databases are in a transaction, `transaction` must name one. If none is, True means the first. The
-    connections of the outbox and of results do not come from Django's pool. `keep_completed` is as for
-    `SQLAlchemyOutbox`.
+    connections of the outbox and of results do not come from Django's pool. `keep_completed` is how long the records of
+    `complete` are kept, which must outlast any duplicate of a job.
     """
 
     def __init__(
@@ -93,9 +94,9 @@ class DjangoOutbox:
         return cancel(self._databases, job_id, cancel_in_pool)
 
     def complete(self, using: str | None = None) -> bool:
-        """Records the current job in the current transaction, or in that of the database `using`. Returns False if an
-        earlier run has committed, and the handler should then do nothing. Raises LookupError outside a job, LeaseLost,
-        and TransactionManagementError outside a transaction.
+        """Records the current job as completed in the current transaction, or in that of the database `using`. Returns
+        False if an earlier run has committed, and the handler should then do nothing. Raises LookupError outside a job,
+        LeaseLost if the job is no longer this worker's, and TransactionManagementError outside a transaction.
 
         If another run of the job has called it, this waits until that run commits or rolls back.
         """
@@ -142,7 +143,7 @@ class _Database:
         self.schema = schema
         self._alias = alias
         self._is_read_committed: weakref.WeakKeyDictionary[Any, bool] = weakref.WeakKeyDictionary()
-        """By the driver's connection: whether a statement outside a transaction is."""
+        """For each of the driver's connections, whether its default isolation level is READ COMMITTED."""
 
     def open(self) -> Tables:
         vendor = connections[self._alias].vendor

@@ -1,4 +1,4 @@
-"""Does for a worker and its jobs what Django does for a web server and its requests."""
+"""Sets up Django in a worker, and manages database connections around each job as Django does around a request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Keeps the plain handlers that have a soft timeout out of the process that runs the other jobs."""
+"""Runs synchronous handlers that have a soft timeout in child processes. A soft timeout raises an exception at any
+point of such a handler, which could harm other jobs in the same process."""
 
 from __future__ import annotations
 
@@ -14,13 +15,13 @@ from cqs.consumer.outcomes import Outcome
 from cqs.errors import CqsError
 
 START_S_MIN, START_FACTOR = 60.0, 3
-"""The first child may take this long to start, plus so many times what this process took."""
+"""The first child must start within START_S_MIN plus START_FACTOR times this process's own start-up time."""
 
 
 class IsolatingRunner:
     """Runs plain handlers that have a soft timeout in child processes, and all others in this one. Implements `Runner`.
-    If the application can't start a second time, as when a start hook opens a port or waits for a lock, all runs here.
-    `began_s` is when this process began to import it."""
+    If the application can't start a second time, as when a start hook opens a port or waits for a lock, all handlers
+    run here. `began_s` is when this process began to import the application."""
 
     def __init__(self, hooks: Hooks, children: Processes, began_s: float) -> None:
         self._began_s = began_s

@@ -39,9 +39,10 @@ STOP_S_MAX = 5.0
 RESTART_S = 1.0
 """The pause after a child has died without a job."""
 FIRST_STARTS_MAX = 5
-"""For a child that signals end before it is ready. They may come from outside, or from a crash of its own."""
+"""How often a first child is started if a signal kills it before it is ready. The signal may come from outside, or from
+the child's own crash."""
 NO_CHILD = postpone("given_back", 10)
-"""While no child can start, its jobs must not take the place of those that need none."""
+"""The outcome of a job while no child can start. Its delay leaves room for the jobs that need no child."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -56,7 +57,7 @@ class Options:
     jobs_max: float
     bytes_max: float
     count_max: int = 0
-    """If it is more than `count`, further children are started for the attempts that wait in `prepare`."""
+    """The most children. If it exceeds `count`, more are started for the attempts that wait in `prepare`."""
 
 
 class _KilledAtStart(CannotStart):
@@ -67,10 +68,10 @@ class _Process:
     """Starts one child process, and exchanges pickled messages with it."""
 
     def __init__(self, options: Options) -> None:
-        """Raises OSError."""
+        """Starts the child. Raises OSError."""
         self.jobs = 0
         self.left: asyncio.Event = asyncio.Event()
-        """It takes no more jobs."""
+        """Set once the child takes no more jobs."""
         self.death = ""
         self.was_killed = False
         self._inbox: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -154,7 +155,7 @@ class Processes:
         self._supervisors: list[asyncio.Task[None]] = []
         self._waiting = 0
         self._is_failing = False
-        """The last start of a child has failed."""
+        """Whether the last start of a child has failed."""
         self._changed = asyncio.Event()
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:

@@ -1,4 +1,5 @@
-"""Calls handlers in this process: async ones on the event loop, plain ones in threads."""
+"""Defines `Runner`, the interface for calling a job's handler, and `LocalRunner`, which does so in this process. Async
+handlers run on the event loop, and plain ones in threads."""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ class Attempt:
     arguments: dict[str, Any]
     trace: dict[str, str]
     failed: Outcome | None = field(default=None, kw_only=True)
-    """The job has ended like this, and the failure hooks are to run instead of its handler."""
+    """The outcome of a job that has failed for good. If it is set, the failure hooks run instead of the handler."""
     value: object = field(default=None, kw_only=True)
     """What the handler has returned."""
 
@@ -41,10 +42,12 @@ class Runner(Protocol):
     """Runs handlers and hooks, in this process or in others. It is used from one event loop."""
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
-        """Runs the start hooks. A runner that can take only so many attempts at once reports each new number."""
+        """Runs the start hooks. A runner that can take only so many attempts at once calls `on_capacity` whenever that
+        number changes."""
 
     async def prepare(self, attempt: Attempt) -> None:
-        """Waits until an attempt with a soft timeout can start at once. That time is not the job's."""
+        """Waits until an attempt with a soft timeout can start at once. The wait does not count towards the job's
+        timeouts."""
 
     async def run(self, attempt: Attempt) -> Outcome:
         """Calls the job's handler, or its failure hooks, and returns the outcome. Needs a task and a context of its

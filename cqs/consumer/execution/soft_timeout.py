@@ -1,4 +1,5 @@
-"""Interrupts a handler in a way that lets it clean up. Unlike a timeout, this leaves the outcome to the handler."""
+"""Enforces a task's soft timeout, which interrupts the handler but lets it clean up. Unlike a hard timeout, it leaves
+the job's outcome to the handler."""
 
 from __future__ import annotations
 
@@ -21,7 +22,8 @@ from cqs.consumer.execution.queries import cancel_query
 from cqs.consumer.job import SoftTimeout
 
 BLOCKED_S, REPEAT_S = 0.01, 1.0
-"""When the signal comes again: for a blocking call, and for a library that swallows the exception and goes on."""
+"""The delays before SIGALRM is sent again: BLOCKED_S in case the handler is in a blocking call, and REPEAT_S in case a
+library swallows the exception."""
 
 
 class SoftLimit:
@@ -89,8 +91,8 @@ class SoftLimit:
             raise SoftTimeout(self._describe()) from error
 
     def withdraw(self) -> None:
-        """Calls off the interruption, even one that is pending. The job is no longer this attempt's, whose clean-up
-        could now undo the work of the next one:
+        """Calls off the interruption, even one that is pending. This attempt no longer owns the job, so its clean-up
+        could undo the work of the next attempt:
 
         attempt 1   blocking call ── SoftTimeout is pending ── timeout ──────────────── returns, would get it
         attempt 2                                                └── writes the file ──┘
@@ -143,8 +145,9 @@ class SoftLimit:
         sys.settrace(lambda *_: None)
 
     def _follow(self, frame: FrameType, event: str, argument: Any) -> Any:
-        """Traces the application's frames. A library may swallow or replace the exception before the first of them
-        has it, and replace it later, in a decorator or at the end of a `with` block."""
+        """Traces the application's frames, and raises SoftTimeout again if a library has swallowed or replaced it. Both
+        can happen before the exception reaches the application. Later, a decorator or the end of a `with` block can
+        still replace it."""
         error = argument[1] if event == "exception" else None
         if event == "return" or (self._reached and error is None):
             return None

@@ -17,11 +17,11 @@ from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.job import CURRENT, Job
 
 ABANDONED_MAX = 100
-"""Threads that go on after their job was interrupted."""
+"""The most threads that may go on running after their jobs were interrupted."""
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 Calls = queue.SimpleQueue[Callable[[], object] | None]
-"""For threads to `serve`; None ends one."""
+"""A queue of calls, which threads run in `serve`. None ends one thread."""
 
 
 class Executor(ThreadPoolExecutor):

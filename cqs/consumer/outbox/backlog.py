@@ -1,4 +1,5 @@
-"""The status writes that a process owes its database. They are kept in memory and retried, so no job depends on one.
+"""Writes the statuses of jobs to the application's database in the background. Pending writes are kept in memory and
+retried, so a database that fails can't fail a job.
 
     add ──► tried at once ──► stored
                  │ ▲
@@ -25,11 +26,13 @@ from functools import partial
 from cqs.consumer.log import log_failure
 
 WAIT_S = 1.0
-"""How long a caller waits for a write. Nobody waits while the database has answered none for so long."""
+"""How long a caller waits for a write. Nobody waits while the database has stored no write for so long."""
 TICK_S, RETRY_S, BATCH = 0.05, 1.0, 100
 LOG_S, LOGGED_MAX = 10.0, 100
+"""The time between two warnings of delayed writes, and the most lost writes that a stopping process logs."""
 BYTES_MAX, WRITE_BYTES, AGE_S_MAX = 128 << 20, 1_000, 86_400
-"""A write counts as WRITE_BYTES more than its texts."""
+"""The most memory for pending writes, the overhead that is counted for each, and the age at which a write is given
+up."""
 
 
 @dataclass(slots=True, eq=False)
@@ -47,7 +50,7 @@ class Write:
 
 class Backlog:
     """Writes the statuses of jobs in the background, and retries the writes that fail. It is thread-safe. `submit`
-    calls a function in another thread. Has a thread of its own while writes are owed."""
+    calls a function in another thread. The backlog has a thread of its own while writes are pending."""
 
     def __init__(self, submit: Callable[[Callable[[], object]], Future[object]]) -> None:
         self._submit = submit
@@ -66,7 +69,7 @@ class Backlog:
         self._error = ""
 
     def __len__(self) -> int:
-        """Returns the number of jobs."""
+        """Returns the number of jobs with pending writes."""
         return len(self._pending)
 
     def add(self, write: Write, patience: int = 1) -> Future[None]:
@@ -98,7 +101,7 @@ class Backlog:
         return waited
 
     async def finish(self, wait_s: float) -> None:
-        """Waits until nothing is owed, and logs what still is after `wait_s`."""
+        """Waits up to `wait_s` until no write is pending, and logs the writes that remain."""
         deadline_s = time.monotonic() + wait_s
         try:
             while self._pending and time.monotonic() < deadline_s:  # noqa: ASYNC110

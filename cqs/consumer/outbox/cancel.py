@@ -1,4 +1,5 @@
-"""Cancels a job that may be in an outbox, in its pool, or on its way.
+"""Cancels a job that may be in an outbox (the application's table of unsent jobs), in its pool, or on its way. A relay
+moves such jobs: it claims a row by hiding it from other relays, sends the job, and deletes the row.
 
 A relay deletes a row only after its send, so the table is asked first and the pool second. A row that a relay has
 claimed is waited for, since deleting it would not stop that send:
@@ -19,20 +20,20 @@ from cqs.consumer.outbox.tables import Tables, get_pool, read_clock_ms
 from cqs.consumer.pools import NotAPool
 
 HELD_MS = 2 * CLAIM_MS
-"""A row that is hidden for no longer than this may be claimed, also by a relay whose clock is ahead."""
+"""A row that is hidden for at most this long counts as claimed. The margin covers a relay whose clock is ahead."""
 PAUSE_S, ANSWER_S_MAX = 0.05, 45
 
 
 class _Found(NamedTuple):
     outcome: str
     pool: str | None = None
-    """Where a relay may have sent a copy."""
+    """The pool to which a relay may have sent the job already."""
 
 
 def cancel(databases: Iterable[Database], job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
-    """Deletes the job's row from the outbox, cancels any copy in its pool, and returns an outcome of `App.cancel`.
-    `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and a database has not
-    answered, raises its error or TimeoutError."""
+    """Deletes the job's row from the outbox, cancels any copy in its pool, and returns "cancelled", "in_flight",
+    "not_found" or "unknown". `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and
+    a database has not answered, raises its error or TimeoutError."""
     asked = {ask_in_thread(database, partial(_delete_row, job_id)): database for database in databases}
     try:
         found = find_first(asked, ANSWER_S_MAX)

@@ -1,4 +1,8 @@
-"""The databases and schemas of one outbox. Each has tables, a relay and a sender of its own, and waits for no other."""
+"""Lets one outbox span several databases and schemas.
+
+Each database or schema has its own table of unsent jobs, a relay that moves those jobs to their pools, and a sender
+that runs the relay after a commit. So no database waits for another.
+"""
 
 from __future__ import annotations
 
@@ -42,9 +46,9 @@ class Databases:
     def add(
         self, job: PreparedJob, tables: Tables, source: object, wait: Callable[[Callable[[], Any]], Any] | None = None
     ) -> tuple[str, Database]:
-        """Stores the job through the application's connection, and returns its id and where it is. `source` is as
-        `Database.source`, or None if the connection has another. `wait` calls a function that blocks. Raises
-        ConfigError, and leaves no row, if no relay reads the table that the connection sees."""
+        """Stores the job through the application's connection, and returns its id and its database. `source` identifies
+        the connection's alias or engine, and is None if the outbox was not given that one. `wait` calls a function that
+        blocks. Raises ConfigError, and leaves no row, if no relay reads the table that the connection sees."""
         job_id, location = tables.add(job)
         if (database := self._found.get((location, source))) is None:
             try:
@@ -67,7 +71,7 @@ class Databases:
         self, location: str, tables: Tables, source: object, wait: Callable[[Callable[[], Any]], Any] | None
     ) -> Database:
         """Returns the database whose relay reads the outbox at `location`. Needs no second connection unless the source
-        is another, or the session has chosen its own schema."""
+        is unknown, or the session has chosen its own schema."""
         name, schema, is_default = tables.describe()
         candidates = [one for one in self if source in (None, one.source) and one.schema in (None, schema)]
         for one in candidates:

@@ -1,4 +1,9 @@
-"""Moves committed rows of the outbox to their pools. No transaction is open while a server is called.
+"""The relay sends committed jobs from the outbox, a table in the application's database, to their pools. It claims rows
+by hiding them from other relays, sends their jobs, and deletes the rows. No transaction is open while a server is
+called.
+
+Two things prevent duplicates. The server drops a job whose key it already holds, and a handler can commit a record that
+its job is completed.
 
 A relay that dies between its send and its delete leaves a row whose job exists. What stops the second copy depends on
 when the row is claimed again:
@@ -34,12 +39,15 @@ from cqs.consumer.outbox.tables import Row, Rows, Tables, Unreachable, get_pool,
 from cqs.consumer.transport import messages
 
 KEEP_COMPLETED = timedelta(days=45)
-"""A repeat can spend 14 days in its pool, 14 as a dead letter, and 14 in the pool again."""
+"""How long the record of a completed job is kept. A duplicate can spend 14 days in its pool, 14 as a dead letter, and
+14 in the pool again."""
 POLL_S, PRUNE_S = 1, 60
 SEND_TIMEOUT_S, CLAIM_MS = 5, 15_000
+"""The time limit of a send, and how long a claim hides a row from other relays."""
 RETRY_S_MAX, RETRY_REFUSED_S_MAX = 8, 300
 ANSWER_S = 5
-"""A statement that takes longer is logged, and no longer delays the start of a worker with several databases."""
+"""The time in which a database should answer. A slower statement is logged, and no longer delays the start of a worker
+with several databases."""
 _T = TypeVar("_T")
 _log = logging.getLogger("cqs.consumer")
 
@@ -173,7 +181,7 @@ class Relay:
         self._database.close()
 
     def send_due(self) -> bool:
-        """Gives each tenant of each pool one turn. Returns whether there were rows to claim. Thread-safe."""
+        """Sends some due jobs of each tenant of each pool. Returns whether there were rows to claim. Thread-safe."""
         tables, has_claimed = self._watch(self._database.open()), False
         first: str | None = ""
         while first is not None:

@@ -1,11 +1,13 @@
-"""The status and result of each job, in the table `cqs_results` of an outbox's first database.
+"""Stores the status and result of each job in the table `cqs_results`. That table is in the first database of the
+outbox, where jobs commit with the application's data and wait for a relay to send them.
 
     enqueue or relay ──► waiting ──► running ──► succeeded
                           │  ▲          │  └───► failed ──► running, if an operator retries it
              cancelled ◄──┘  └──────────┘ a retry or a snooze
 
-The application's transactions never write here: a job that is still in the outbox is read from its row there.
-Every write goes through a `Backlog`, so it may come late, or twice. A worker's are never made by its child processes.
+The application's transactions never write here: a job that is still in the outbox is read from its row there. Every
+write is retried in the background, so it may come late, or twice. A worker makes its writes itself, never in its child
+processes.
 
 A worker's write carries the time at which the server handed out its delivery, so a worker that has lost its lease
 can't overwrite what a later delivery wrote. Only its success still counts, as long as the job has not finished:
@@ -43,10 +45,12 @@ from cqs.limits import RETENTION_S_MAX
 
 VALUE_BYTES_MAX = 1 << 20
 TRACEBACK_LENGTH_MAX, ERRORS_LENGTH_MAX = 8_000, 100_000
-"""A job's earlier errors are dropped when they exceed the latter."""
+"""The characters that are stored of one traceback, and the total length beyond which a job's earlier errors are
+dropped."""
 ANSWER_S_MAX = 15
 RELAY_PATIENCE = 5
-"""A relay waits longer than others: between its delete and its write, a job is unknown."""
+"""How many times longer than other callers a relay waits for its write. If it deleted the outbox's row before that
+write, the job could not be found meanwhile."""
 _STATUSES = {"completed": "succeeded", "dead": "failed", "expired": "failed"}
 THREADS_MAX, CALLS_MAX, IDLE_S = 4, 1_000, 1
 _T = TypeVar("_T")
@@ -92,7 +96,8 @@ class StoredResults:
         self._threads = _Threads(databases[0])
         self._backlog = Backlog(self._threads.submit)
         self._readers = {database: _Threads(database) for database in databases}
-        """For the outboxes. One that hangs takes no thread from the others, or from the results."""
+        """The threads that read each database's outbox. A database that hangs thus takes no thread from the others, or
+        from the results."""
 
     def install(self, app: App) -> None:
         app.hooks.results = self

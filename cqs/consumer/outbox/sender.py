@@ -1,4 +1,5 @@
-"""Runs the relay in the process that has committed, so that jobs leave at once and no commit waits for a server."""
+"""Sends the outbox's jobs right after a commit, from a background thread of the process that committed. So jobs leave
+at once, and no commit waits for a server. The thread runs the same `Relay` with which workers empty the table."""
 
 from __future__ import annotations
 
@@ -13,14 +14,15 @@ from cqs.consumer.outbox.relay import Relay
 GATHER_S = 0.01
 """Commits within this time share a batch."""
 WAITS_S = (0.02, 0.2, 1.0)
-"""Between looks that find nothing: SQLAlchemy announces a commit before it happens. Then the thread ends."""
+"""The pauses between further checks of the table, after which the thread ends. It checks again because SQLAlchemy
+announces a commit before it happens."""
 EXIT_S_MAX = 3
 _log = logging.getLogger("cqs.consumer")
 
 
 class Sender:
     """Runs a relay in a background thread after each commit of this process. Has a thread and a connection only while
-    there are commits. What it misses, a worker's relay sends."""
+    there are commits. A worker's relay sends any jobs that it misses."""
 
     def __init__(self, relay: Relay) -> None:
         self._relay = relay

@@ -1,7 +1,10 @@
-"""All statements on the two tables, in SQL that PostgreSQL and SQLite share. Times are Unix milliseconds.
+"""The SQL for the outbox's two tables, on PostgreSQL and SQLite. `cqs_outbox` holds jobs that have committed with the
+application's data, until a relay claims (hides) and sends them. `cqs_completed` records the jobs whose effects have
+committed. Times are Unix milliseconds.
 
-The column `pool` holds a row's partition: its pool and, if the job has a zone, a space and the tenant. The index on it
-so lets tenants take turns. The pool that a job is sent to is in its JSON, for the relays of every release.
+The column `pool` holds a row's partition: the pool's name, followed by a space and the tenant if the job has one. The
+index on this column lets tenants take turns. The pool that a job is sent to is in its JSON, for the relays of every
+release.
 """
 
 from __future__ import annotations
@@ -169,8 +172,8 @@ class Tables:
         return bool(self._run_on([job_id], f"SELECT 1 FROM {self.outbox}"))
 
     def delete_unless_held(self, job_id: str, now_ms: int, until_ms: int) -> Sequence[Any] | None:
-        """Deletes a job's row, unless a claim or a failure hides it until a time in this range. Returns the partition
-        and the attempts of a row that it has deleted."""
+        """Deletes a job's row, unless a claim or a failure hides it until a time between `now_ms` and `until_ms`.
+        Returns the partition and the attempts of a row that it has deleted."""
         is_free = "since_ms = next_ms OR next_ms <= :now OR next_ms > :until"
         statement = f"DELETE FROM {self.outbox} WHERE id = :id AND ({is_free}) RETURNING pool, attempts"
         return next(iter(self._run(statement, id=job_id, now=now_ms, until=until_ms)), None)
@@ -190,7 +193,8 @@ class Tables:
 
     def complete(self) -> bool:
         """Records the current job as completed, and returns whether this is its first record. The primary key makes a
-        concurrent repeat wait for the outcome. Raises as `record_completion`."""
+        concurrent repeat wait for the outcome. Raises LookupError outside the job's own handler, and LeaseLost if the
+        job is no longer this worker's."""
         statement = f"INSERT INTO {self.completed} (id, at_ms) VALUES (:id, :now) ON CONFLICT DO NOTHING RETURNING id"
         return record_completion(lambda job_id: bool(self._run(statement, id=job_id, now=read_clock_ms())))
 

@@ -1,1 +1,1 @@
-"""Carries jobs to and from the server: their messages, the calls that enqueue them, and those for their leases."""
+"""Carries jobs to and from the server: it builds their messages, sends and receives them, and extends their leases."""

@@ -1,12 +1,14 @@
-"""The keeper is a process beside a worker that runs jobs in its own interpreter. It extends the worker's leases while a
-C call holds the interpreter's lock, and kills the processes of its jobs when the worker ends.
+"""The keeper is a helper process for a worker that runs jobs in the worker's own process. A lease hides a running job
+from other workers, and must be extended regularly. The keeper does that while a C call holds the worker's interpreter
+lock. When the worker ends, the keeper kills the processes that its jobs have started.
 
     worker ── writes each lease ──► table in shared memory ◄── reads, 8 times per lease ── keeper ── extend ──► pool
            ── settings, the ids of its forks, and the end of the pipe ───────────────────►
 
 A lease is in the table from its receive until the server has confirmed its end, so a job costs two writes to memory.
-The keeper extends those that the worker has left alone for half of their length. It does not while the worker is
-stopped, or when all running jobs that have a timeout are past it: then the worker hangs, and is ended.
+The keeper extends those that the worker has left alone for half of their length. It extends none while the worker is
+suspended. Nor does it if all running jobs that have a timeout are past it: then the worker hangs, and the keeper ends
+it.
 
 An extension that overtook a requeue would replace its delay. So each pool has a lock, on one byte of the table's file:
 
@@ -49,11 +51,13 @@ RESTART_S = 1.0
 STOP_S_MAX = 2.0
 HUNG_S = 60.0
 _SPARE_SLOTS = 2_048
-"""For jobs that wait, or whose end is not yet confirmed. Further leases are extended by the worker alone."""
+"""Extra slots in the table, for jobs that wait, or whose end is not yet confirmed. Further leases are extended by the
+worker alone."""
 _ENTRIES_MAX = 100
 _TIME = struct.Struct("d")
 _SLOT = struct.Struct("ddI108p")
-"""When the lease was last extended (0: the slot is free) and its job times out (0: never); its pool; its handle."""
+"""One lease in the table: the time of its last extension (0 in a free slot), its job's deadline (0 for none), its
+pool's number, and its receipt handle."""
 _Slot = tuple[float, float, int, bytes]
 _PID = struct.Struct("i")
 _log = structlog.get_logger("cqs.consumer")
@@ -64,7 +68,7 @@ class Keeper:
     starts at once, so that it loads while the application does."""
 
     def __init__(self, concurrency: int) -> None:
-        """Raises OSError."""
+        """Creates the table and starts the process. Raises OSError."""
         count = 4 * concurrency + _SPARE_SLOTS
         self._file = _create_file(count * _SLOT.size)
         self._table = mmap.mmap(self._file, 0)

@@ -1,4 +1,4 @@
-"""Turns jobs into messages."""
+"""Turns jobs into SQS messages, groups them into batches, and checks them against the server's limits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cqs.consumer.job import PreparedJob
 from cqs.pool import KEY_LENGTH_MAX, PRIORITY_MAX
 
 _OUTBOX_BYTES = 128
-"""For the id and the key that an outbox adds."""
+"""The room that is reserved in a message for the id and the key that an outbox adds."""
 _AT_MS_MAX = 253_402_300_800_000
 """The end of the year 9999."""
 
@@ -56,7 +56,8 @@ def split_batches(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
 
 
 def check(job: PreparedJob) -> None:
-    """Raises ValueError for a job that every server would refuse. From an outbox, its sender would never learn that."""
+    """Raises ValueError for a job that every server would refuse. A job in an outbox is sent later, so its caller would
+    never see the server's refusal."""
     if job.zone is not None and not (isinstance(job.zone, str) and limits.GROUP_OR_DEDUP_ID.fullmatch(job.zone)):
         raise ValueError(f"zone is {job.zone!r}; expected 1 to 128 ASCII characters without spaces")
     if job.key is not None and (not 1 <= len(job.key) <= KEY_LENGTH_MAX or limits.BAD_CHARACTER.search(job.key)):

@@ -1,7 +1,7 @@
-"""The connections over which an app enqueues and cancels.
+"""Keeps the clients through which an app enqueues and cancels jobs.
 
-An async client belongs to one event loop, so each loop gets its own, which are closed when the loop shuts down.
-Blocking callers share a blocking client and run the same coroutines without any loop: under gevent, one that ran in
+An async client belongs to one event loop, so each loop gets its own clients, which are closed when the loop shuts down.
+Blocking callers share a blocking client and run the same coroutines without any loop: under gevent, a loop that ran in
 the background would be the running loop of every greenlet. Concurrent calls are batched either way.
 """
 
@@ -30,7 +30,7 @@ CALLS_MAX = 256
 """The most calls under way at once, from one event loop to one pool."""
 _T = TypeVar("_T")
 Action = Callable[[Actions, str], Awaitable[_T]]
-"""Gets a client and the pool's URL."""
+"""A function that calls a pool, given a client and the pool's URL."""
 
 
 class Producer:
@@ -50,7 +50,8 @@ class Producer:
         return finish(finish(self._connect_blocking(name)).call(action, self._timeout_s, may_repeat))
 
     def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]:
-        """Sends one job, and returns its id. Only a job with a key is sent again after a call in doubt."""
+        """Sends one job, and returns its id. If a failed call may have reached the server, the job is sent again only
+        if it has a deduplication key."""
         return self.call(job.pool, partial(send_job, job, must_be_new), may_repeat=job.key is not None)
 
     def send_sync(self, job: PreparedJob, must_be_new: bool) -> str:

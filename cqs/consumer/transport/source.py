@@ -1,4 +1,5 @@
-"""A consumer's calls to one pool. Used only from the manager's thread.
+"""Makes a consumer's calls to one pool: it receives jobs, and extends or ends their leases. A lease hides a received
+job from other workers, and is identified by its receipt handle. Used only from the manager's thread.
 
 Changes of leases go out in one call at a time, and a lease's newest change replaces one that is not yet sent. So an
 extension can't overtake the requeue that follows it. A call that fails is repeated until the server answers.
@@ -70,7 +71,7 @@ class Source:
     on_lost: Callable[[str], None]
     """Called with a handle whose extension the server refused."""
     on_changed: Callable[[], None]
-    """Called after each answered call of changes."""
+    """Called after each attempt to send a batch of changes."""
     _system_attributes: tuple[str, ...] = (
         "ApproximateReceiveCount",
         "ApproximateFirstReceiveTimestamp",
@@ -96,6 +97,7 @@ class Source:
 
     @property
     def unacknowledged(self) -> int:
+        """The number of lease changes and forwarded jobs that the server has not confirmed yet."""
         return len(self._changes) + self._sending + len(self._forwarding)
 
     @property
@@ -132,7 +134,8 @@ class Source:
         self._has_changes.set()
 
     def end(self, handle: str, task: str, outcome: str, change: Change) -> None:
-        """Makes a lease's last change, and counts the outcome: that of a dead letter only once it has moved."""
+        """Queues a lease's last change, and counts the outcome. A dead letter is counted only once the server has moved
+        it."""
         if change.kind == "dead-letter":
             change = change._replace(counted_as=(task, outcome))
         else:
@@ -162,7 +165,8 @@ class Source:
     def end_after(
         self, skip: Callable[[AsyncClient, str], Awaitable[None]], handle: str, task: str, outcome: str, change: Change
     ) -> None:
-        """Ends a lease as `end` does, once `skip` has removed ticks from this pool, or has failed to."""
+        """Ends a lease as `end` does, once `skip` has cancelled the overlapping jobs of a periodic task in this pool,
+        or has failed to."""
 
         async def run() -> None:
             try:

@@ -1,4 +1,5 @@
-"""Keeps what handlers raise or start from ending or holding a process. Only for `cqs work` and its children.
+"""Controls when a worker process ends. A handler's SystemExit must not end it, and the threads and processes that a
+handler starts must not keep it alive. Only for `cqs work` and its children.
 
 A job's subprocess can outlive the worker if it has its own session or a replaced environment or, in a child, its own
 process group. A process that is forked inside a handler's asyncio task shares the worker's event loop, and must end
@@ -21,7 +22,8 @@ import structlog
 from cqs.consumer.consumer import new_event_loop
 
 THREADS_S_MAX, EXIT_S_MAX = 1.0, 4.0
-"""How long an exit waits for the application's threads and processes, and for those and its `atexit` functions."""
+"""An exit waits up to THREADS_S_MAX for the application's threads and processes. With the `atexit` functions, it takes
+at most EXIT_S_MAX."""
 _log = structlog.get_logger("cqs.consumer")
 
 

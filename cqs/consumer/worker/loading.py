@@ -15,6 +15,7 @@ from cqs.consumer.definitions.registry import SHARED
 from cqs.errors import ConfigError
 
 NAMED_MAX = 100
+"""The most modules or tasks that one warning lists."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -48,7 +49,7 @@ def load_app(target: str, endpoint: str | None) -> App:
 
 
 def log_passed_over() -> None:
-    """Names what `App.discover` has left out."""
+    """Warns of the modules and tasks that `App.discover` has left out."""
     if modules := SHARED.list_unimported():
         hint = "their folders have no __init__.py; if they declare tasks, add one, or name them in `discover`"
         _log.warning("modules_not_discovered", modules=modules[:NAMED_MAX], count=len(modules), hint=hint)

@@ -1,4 +1,5 @@
-"""The manager holds the leases of a consumer's jobs, and decides which job starts next.
+"""The manager holds the leases of a consumer's jobs, and decides which job starts next. A lease hides a received job
+from other consumers. To give a job back is to return it to its pool without counting an attempt.
 
     accept ──► waiting ── take ──► running ── end ──► completed, requeued or dead-lettered
                   └── not started within WAIT_S ────► given back, which is no attempt
@@ -7,12 +8,13 @@ A job that has failed keeps its lease and waits once more, for a worker to run t
 before they have run, the job is delivered again.
 
 Every lease, of a waiting job too, is extended when a third of it has passed. The manager has a thread of its own, so a
-handler that blocks delays no extension. The workers call `take`, `end` and `free` from theirs.
+handler that blocks delays no extension. The workers call `take`, `end` and `free` from their own thread.
 
 A job that may have crashed a worker is a suspect, and runs alone. The server clears a job's first-receive time at each
-requeue, so an old one shows that the last delivery had no outcome. Giving a suspect back would erase that, so suspects
-wait here and run in random order: each further crash leaves half of the innocent ones. Those whose receive count alone
-makes them suspects (`cqs.consumer.outcomes`) are given back instead, so that only the culprit's count reaches the end.
+requeue, so an old time shows that the last delivery had no outcome. Giving a suspect back would erase that, so suspects
+wait here and run in random order: on average, half of the innocent suspects finish before each further crash. A job
+that is a suspect by its high receive count is given back instead, so that only the culprit's count reaches the limit at
+which a job is dead-lettered.
 """
 
 from __future__ import annotations
@@ -61,12 +63,15 @@ from cqs.util.plural import counted
 TICK_S = 0.1
 WAIT_S = 0.5
 UNKNOWN = postpone("unknown", 30)
+"""The outcome of a job whose task or argument this worker does not know: it waits for another worker."""
 SUSPECT_ATTEMPT_MIN = 3
-"""One death of a worker makes no suspects: it is rarely a job's fault, and running jobs alone is slow."""
+"""The first delivery at which a job can be a suspect. One death of a worker makes no suspects: it is rarely a job's
+fault, and running jobs alone is slow."""
 LAPSE_MS_MIN = 900
-"""Just under the shortest lease."""
+"""The least time in which a lease can have run out: just under the shortest lease."""
 PREFETCH_S, PREFETCH_MAX = 0.01, 40
-"""While a worker is free, also fetch the jobs that the workers would finish in this time: none, if jobs are slow."""
+"""While a worker is free, the manager also fetches the jobs that the workers would finish in PREFETCH_S, up to
+PREFETCH_MAX. If jobs are slow, it fetches none ahead."""
 
 _log = structlog.get_logger("cqs.consumer")
 
@@ -81,7 +86,8 @@ class Lease(Attempt):
     started_s: float = 0.0
     received_s: float = field(default_factory=time.monotonic)
     recorded: Future[None] | None = None
-    """Of `Results.record_end`. The lease ends after it, so a crash loses no result that the database would take."""
+    """The wait for the job's result to be stored. The lease ends after it, so a crash loses no result that the database
+    would take."""
 
 
 class Manager:
@@ -91,7 +97,7 @@ class Manager:
     on_waiting: Callable[[], object]
     """Called when there are new jobs to take."""
     on_lost: Callable[[Lease], object]
-    """Called when the lease of a job that was taken is somebody else's."""
+    """Called when a running job has lost its lease."""
     on_progress: Callable[[], None]
     """Called when there may be more room, or nothing left to do."""
 
@@ -363,7 +369,8 @@ class Manager:
                 lease.source.end_after(skip, lease.handle, lease.handler.name, outcome.name, outcome.change)
 
     def _try_skip(self, lease: Lease, now_s: float) -> bool:
-        """Gives the job back if enough others wait for its task's limit: twice as many, if none is its tenant's."""
+        """Gives the job back if enough jobs already wait for its task's concurrency limit, and returns whether it did.
+        Twice as many must wait if none of them belongs to this job's tenant."""
         handler = lease.handler
         if handler.concurrency is None or not self._is_giving_back:
             return False

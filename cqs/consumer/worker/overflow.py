@@ -1,4 +1,4 @@
-"""The jobs of a task that is at its `concurrency`.
+"""Handles the overflow of a task: the jobs that a worker receives while the task is at its `concurrency` limit.
 
 A receive can't choose tasks. To reach the jobs behind, a worker keeps the few that it will start soon, and gives the
 others back with delays, spaced so that they return twice as fast as the task runs. Tenants share that rate. Since the
@@ -12,12 +12,14 @@ import math
 from cqs.util.token_bucket import TokenBuckets
 
 KEPT_S, KEPT_MAX = 0.3, 50
+"""A worker keeps one job for each that may run, plus those that it will start within KEPT_S, up to KEPT_MAX."""
 SPACING_S_MAX = 0.02
 DELAY_S_MAX = 60.0
 STEP_S = 0.1
 """Jobs return at multiples of this, so that one receive gets several."""
 SKIPS_MAX, SKIPS_PER_S = 10_000, 100
-"""A budget, so that a backlog too deep to get past does not keep the server busy."""
+"""The burst and the rate at which jobs may be given back at once, so that a very deep backlog does not keep the server
+busy."""
 
 
 class Overflow:
@@ -44,6 +46,7 @@ class Overflow:
         return not self._skips.take("", round(now_s * 1_000))
 
     def choose_delay_s(self, tenant: str, now_s: float) -> float:
+        """Returns the delay with which to give back one more job of this tenant."""
         if now_s > self._pruned_s + 1:
             self._pruned_s = now_s
             self._last_due_s = {name: due_s for name, due_s in self._last_due_s.items() if due_s > now_s - 1}

@@ -1,6 +1,8 @@
-"""The scanner (QuiCK's Algorithm 1) decides which pool to ask for how many jobs. The server chooses the zones.
+"""The scanner fetches a consumer's jobs: it decides which pool to ask for how many (Algorithm 1 of the QuiCK paper).
+The server chooses whose jobs they are.
 
-It asks only for as many jobs as the manager has room for, and the pools take turns in shuffled order.
+The scanner asks only for as many jobs as the manager, which holds them until they start, has room for, and the pools
+take turns in shuffled order.
 
     a pool's last receive   its next one
     was full                returns at once. It reserves its room, so that a nearer server can't take the turn; but

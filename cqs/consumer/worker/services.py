@@ -11,7 +11,7 @@ from cqs.consumer.definitions.hooks import Service
 from cqs.consumer.log import log_failure
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0
-"""After a failure; doubled while they go on."""
+"""The first and the longest pause after a service has failed. The pause doubles with each further failure."""
 
 
 class ServiceThread:
@@ -19,7 +19,8 @@ class ServiceThread:
 
     def __init__(self, service: Service, registry: CollectorRegistry, until_idle: bool) -> None:
         self.ready: Future[None] = Future()
-        """The service has started and, with `until_idle`, has no more work waiting. Has the error of its start."""
+        """Done once the service has started and, with `until_idle`, has no more work waiting. It holds the error of a
+        failed start."""
         self.stopped: Future[None] = Future()
         self._service = service
         self._name = type(service).__name__

@@ -1,6 +1,8 @@
-"""Notices that the handlers' event loop is stuck. Other threads extend the leases, so nothing else would.
+"""Notices that the handlers' event loop is stuck. Otherwise its jobs would stay reserved for ever, since other threads
+keep extending their leases.
 
-An async handler may block the loop until its `timeout`. One without a timeout may do so while it moves on.
+An async handler may block the loop until its `timeout`. A handler without a timeout may block it as long as it does not
+stay at one instruction.
 """
 
 from __future__ import annotations

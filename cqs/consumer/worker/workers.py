@@ -1,4 +1,5 @@
-"""The workers (QuiCK's Algorithm 3) take jobs from the manager, have them run, and report their outcomes.
+"""The workers (Algorithm 3 of the QuiCK paper) take jobs from the manager, have them run, and report their outcomes.
+The manager holds each received job's lease, which hides the job from other consumers.
 
 A job is interrupted when its time is up, its lease is lost, or the grace period ends. Its lease ends there and then.
 A thread can't be stopped, and an async handler may ignore its cancellation. Such a handler is abandoned: its worker
