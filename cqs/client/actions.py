@@ -1,7 +1,9 @@
-"""The methods of a client, written once for both twins. All raise CallFailed.
+"""The methods that `Client` and `AsyncClient` share, written once as coroutines. All raise CallFailed. A failed call is
+"in doubt" if the server may have carried it out.
 
 A method is named like its action, and its parameters like the action's members. The everyday ones are written out and
-return plain values. The others are derived from the server's shapes: they take keywords, and return the response.
+return plain values. The others are derived from the request types in `cqs.shapes`: they take keywords, and return the
+response.
 """
 
 from __future__ import annotations
@@ -67,8 +69,9 @@ class Actions(BatchCaller):
     """Offers the server's actions as coroutines. The async and the blocking client supply the I/O."""
 
     async def call(self, /, action: str, *, wait_s: float = 0, **members: object) -> dict[str, Any]:
-        """Calls any action with its wire names, and returns the response as JSON has it. Members that are None are not
-        sent. `wait_s` is added to the timeout. Never gathered."""
+        """Calls any action, and returns the response as decoded JSON. Members are named as SQS spells them, such as
+        `QueueUrl`, and are not sent if they are None. `wait_s` is added to the timeout. The call is never batched with
+        others."""
         return await self._call(action, dict[str, Any], members, wait_s)
 
     async def _call(self, action: str, result: type[T], members: Mapping[str, object], wait_s: float = 0) -> T:
@@ -135,7 +138,7 @@ class Actions(BatchCaller):
         message_system_attribute_names: Sequence[str] | None = None,
         message_attribute_names: Sequence[str] | None = None,
     ) -> list[Message]:
-        """Receives and deletes in one call. One in doubt is not repeated, and its messages may be lost."""
+        """Receives and deletes in one call. A call in doubt is not repeated, and its messages may be lost."""
         members = {
             "QueueUrl": queue_url,
             "MaxNumberOfMessages": max_number_of_messages,

@@ -1,4 +1,5 @@
-"""The client for asyncio."""
+"""The client for asyncio. It adds connections and waiting to the methods in `Actions`, and combines concurrent calls
+into batch requests."""
 
 from __future__ import annotations
 
@@ -20,11 +21,12 @@ class AsyncClient(Actions):
     under way has its own connection. A cancelled call that was waiting for its batch is not made; otherwise it may have
     had its effect.
 
-    Endpoints and batches work as in `Client`.
+    `endpoint` is one URL or several, and defaults to the environment's. Concurrent calls are sent in batches, and each
+    has its own result. `Client` has the details.
     """
 
     def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
-        """Raises ConfigError for an option that can't be used."""
+        """Checks the options, without connecting. Raises ConfigError for an option that can't be used."""
         super().__init__(Settings(endpoint, options))
         self.endpoint = self._settings.join_endpoints()
         self._idle: dict[str, list[_Connection]] = {}
@@ -39,8 +41,8 @@ class AsyncClient(Actions):
         await self.close()
 
     async def close(self) -> None:
-        """Finishes the gathered calls that somebody waits for, and closes the connections; that of another call under
-        way is closed when it ends. A later call connects again."""
+        """Finishes the batched calls that somebody waits for, and closes the connections. A connection that is in use
+        is closed when its call ends. A later call connects again."""
         try:
             while self._tasks:
                 await asyncio.wait(self._tasks)

@@ -1,5 +1,5 @@
-"""Gathers concurrent calls to one queue into batch calls, without a timer: what waits while a call is under way goes
-into the next. Where order does not matter, a full batch does not wait for that call."""
+"""Combines concurrent calls to one queue into batch requests. It needs no timer: the calls that arrive while a request
+is under way form the next batch. Where order does not matter, a full batch is sent at once."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cqs.shapes.batches import BatchResultErrorEntry
 CALLS_MAX = 8
 """The most calls under way at once, for one action and queue."""
 _ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "SerializationException")
-"""With these, one bad entry can fail a whole call: a FIFO message without a group, a member of the wrong type."""
+"""The error codes with which one bad entry can fail a whole batch, as a FIFO message without a group does."""
 T = TypeVar("T")
 
 

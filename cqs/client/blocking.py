@@ -63,8 +63,8 @@ def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) ->
 
 
 class Client:
-    """Calls one server, pair or cluster, from any number of threads, whose calls are gathered. Each call under way has
-    its own connection. A forked process opens its own.
+    """Calls one server, pair or cluster, from any number of threads. Concurrent calls are combined into batch requests.
+    Each call under way has its own connection. A forked process opens its own.
 
     `endpoint` is a URL, or several in a list or separated by commas. The default is AWS_ENDPOINT_URL_SQS, then
     AWS_ENDPOINT_URL, then CQS_ENDPOINT, then `http://127.0.0.1:9324`. A call to a server that hangs is given up as in
@@ -76,7 +76,7 @@ class Client:
     """
 
     def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
-        """Raises ConfigError for an option that can't be used."""
+        """Checks the options, without connecting. Raises ConfigError for an option that can't be used."""
         self._settings = Settings(endpoint, options)
         self._actions = _BlockingActions(self._settings)
         self.endpoint = self._settings.join_endpoints()
@@ -88,7 +88,8 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections; that of a call under way is closed when it ends. A later call connects again."""
+        """Closes the connections. A connection that is in use is closed when its call ends. A later call connects
+        again."""
         self._actions.close()
 
     def call_and_disconnect(self, action: str, **members: object) -> None:

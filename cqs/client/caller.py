@@ -1,9 +1,9 @@
-"""Makes a call, and repeats it where that is safe.
+"""Sends a client's requests, and retries a failed attempt where that is safe.
 
 | the attempt | is repeated |
 |---|---|
 | never reached the server, or was throttled | always |
-| was refused by a standby | always; for the length of a takeover, without counting as one |
+| was refused by a standby | always; for the length of a takeover, without using up attempts |
 | is in doubt: no response, or status 5xx | only if doing it twice is as good as doing it once |
 | was refused | never |
 
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 def is_repeatable(action: str, members: Mapping[str, object]) -> bool:
-    """Returns whether a call in doubt may be made again. That of an unknown action may not."""
+    """Returns whether a call in doubt may be made again. An unknown action is never repeated."""
     repeat = ACTIONS[action].repeat if action in ACTIONS else "never"
     return repeat == "always" or (repeat == "fifo" and str(members.get("QueueUrl")).endswith(".fifo"))
 
@@ -79,7 +79,8 @@ class Caller(ABC):
 
     @abstractmethod
     def _disconnect(self, kept: Collection[str] = ()) -> None:
-        """Closes the connections to all other endpoints; that of a call under way when it ends."""
+        """Closes the connections to all endpoints but `kept`. A connection that is in use is closed when its call
+        ends."""
 
     async def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
         """Calls an action of SNS at the endpoint, with members by their wire names. A call in doubt is not repeated.
@@ -95,7 +96,7 @@ class Caller(ABC):
         self, action: str, queue_url: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0
     ) -> T:
         """Calls an action of SQS with retries, and decodes its result. `queue_url` is empty if it names no queue.
-        Raises as `_repeat`."""
+        Raises the last attempt's CallFailed."""
         timeout_s = TIMEOUT_S + wait_s
 
         async def attempt(settings: Settings) -> T:

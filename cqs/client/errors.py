@@ -1,4 +1,4 @@
-"""The one error of a call."""
+"""Defines `CallFailed`, which the clients raise for every call that fails."""
 
 from __future__ import annotations
 

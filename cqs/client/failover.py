@@ -3,9 +3,9 @@
     call ──► the endpoint that has served within the last FRESH_S
              else the first whose /ready says that it serves
 
-A paused server still accepts connections, and a send that was written to it stays in doubt for ever. So calls are not
-used to search: /ready is, which can be given up after a second. For the same reason only /ready tells a long poll from
-a server that hangs, and a call that waits looks for the active server every WATCH_S.
+A paused server still accepts connections, and a send that was written to it may take effect at any later time. So the
+search uses /ready and never a real call, since a request to /ready can be given up after a second. For the same reason
+only /ready tells a long poll from a server that hangs, and a call that waits looks for the active server every WATCH_S.
 
 With one endpoint, /ready is never asked.
 """
@@ -32,7 +32,7 @@ class Failover:
         """`ask_ready` raises CallFailed unless the endpoint serves."""
         self._endpoints, self._ask_ready = endpoints, ask_ready
         self._last = endpoints[0], -math.inf
-        """Where the search begins, and when that endpoint last served."""
+        """The endpoint at which the next search begins, and the time when it last served."""
 
     @property
     def current(self) -> Settings:
@@ -79,7 +79,7 @@ class Failover:
                 return result
 
     async def watch(self, route: Settings, timeout_s: float, wait: Callable[[float], Awaitable[T]]) -> T:
-        """Lets `wait` wait for a response from `route`, for as many seconds as it is given. Raises its TimeoutError
+        """Waits for a response from `route` by calling `wait(seconds)`, repeatedly if need be. Raises TimeoutError
         after `timeout_s`, or as soon as another endpoint serves instead."""
         if len(self._endpoints) > 1 and route in self._endpoints:
             deadline_s = monotonic() + timeout_s

@@ -1,4 +1,4 @@
-"""Which server a client calls and how: its arguments, else the environment."""
+"""Resolves a client's endpoint, keys and other options from its arguments, the environment and the defaults."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ ZERO_HOP_VARIABLE = "CQS_ZERO_HOP"
 
 
 class Options(TypedDict, total=False):
-    """Lists the keywords of a client. What is absent or None comes from `environ`, by default the process's."""
+    """Lists the keywords of a client. An option that is absent or None comes from `environ`, by default the
+    process's."""
 
     region: str | None
     """The region to sign for. The default is AWS_REGION, then AWS_DEFAULT_REGION, then us-east-1."""
@@ -34,9 +35,10 @@ class Options(TypedDict, total=False):
     attempts: int | None
     """How often a call is tried; 1 means no retries. The default is AWS_MAX_ATTEMPTS, then 5."""
     auto_create: bool
-    """False keeps a server that creates queues on first use from doing so."""
+    """Whether a server that creates queues on first use may do so for this client. The default is true."""
     zero_hop: bool | None
-    """False keeps all calls at the endpoint, instead of the cluster's nodes. The default is CQS_ZERO_HOP, then true."""
+    """Whether calls go straight to a cluster's nodes, bypassing the load balancer at the endpoint. The default is
+    CQS_ZERO_HOP, then true."""
     producer: str | None
     """The sender's name, which chooses the shard and the node. Without it, each process chooses a node."""
     environ: Mapping[str, str]
@@ -53,7 +55,8 @@ def split_endpoints(endpoint: str | Sequence[str]) -> list[str]:
 
 
 def widen_endpoint(server: str, endpoint: str | None) -> str:
-    """Returns the endpoint for a queue whose URL names `server`: all of `endpoint`, if that is one of them."""
+    """Returns the endpoint for a queue whose URL names `server`: the whole list in `endpoint` if `server` is in it, and
+    otherwise `server` alone."""
     return endpoint if endpoint and server in split_endpoints(endpoint) else server
 
 

@@ -1,4 +1,8 @@
-"""Zero hop: chooses the node for a call on a queue's messages. Does no I/O itself.
+"""Chooses the cluster node for a call on a queue's messages, so that the call bypasses the load balancer ("zero hop").
+Does no I/O itself.
+
+The view is the client's list of the cluster's nodes. Each response carries a view version, which changes with that
+list. The producer is the client's name, by default its host and process id.
 
     call ──► endpoint ──► the response has a view version ──► in the background: DescribeCluster at the endpoint,
                                                               then at each node, to see that it is the one named
@@ -50,7 +54,7 @@ class _Node:
     route: Settings | None = None
     """Where its calls go. With None, they go to the next node in rank."""
     probe_s: float = 0.0
-    """Without a route, when to try it."""
+    """The time at which to probe the node again, while it has no route."""
 
 
 class Routes:
@@ -61,7 +65,7 @@ class Routes:
         self._given = given
         self._producer = given.producer or f"{socket.gethostname()} {os.getpid()}"
         self._nodes: dict[str, _Node] = {}
-        """By URL, without those that drain. Replaced, never changed."""
+        """The nodes by URL, without those that drain. The dictionary is replaced, never changed."""
         self._version = ""
         self._confirmed_s = self._earliest_s = -math.inf
         self._due_s = math.inf
@@ -138,8 +142,8 @@ class Routes:
 
     async def _probe(self, node: _Node, describe: Describe) -> Settings | None:
         """Asks a node who it is, and returns where its calls are to go, or None if it can't be used. Behind NAT, its
-        address may be that of another cluster's node, which must get no message. The share of an older node goes to the
-        endpoint, or the first node to be upgraded would get all calls."""
+        address may be that of another cluster's node, which must get no message. The calls for a node of an older
+        version go to the endpoint, or the first node to be upgraded would get all calls."""
         try:
             view = await describe(node.settings)
         except CallFailed as error:
@@ -148,8 +152,8 @@ class Routes:
 
 
 def admit(given: Settings, url: str) -> Settings | None:
-    """Returns the settings for a node that `given` named, or None if credentials may not go there: over a weaker
-    scheme, or to this machine or its link on the word of another machine."""
+    """Returns the settings for a node that the endpoint `given` has listed, or None if credentials may not go there. An
+    HTTPS endpoint may not name an HTTP node, and a remote endpoint may not name a loopback or link-local address."""
     try:
         node = given.redirect(url)
     except ConfigError:

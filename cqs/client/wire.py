@@ -21,9 +21,10 @@ from cqs.client.signer import Keys, sign_headers
 from cqs.errors import join_hint
 
 TIMEOUT_S = 30.0
-"""For a response, in addition to the time that the call itself waits."""
+"""How long to wait for a response, in addition to the wait of a long poll."""
 IDLE_S_MAX = 20.0
-"""A connection is not used after a longer pause: a request that crosses the server's closing it would be in doubt."""
+"""How long an idle connection may be reused. If the server closed it just as a request left, the request's outcome
+would be unknown."""
 _HINTS = {
     "MissingAuthenticationToken": ": set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of this server",
     "InvalidClientTokenId": ": AWS_ACCESS_KEY_ID is {}, which is no key of this server, or a disabled one",
@@ -144,7 +145,8 @@ def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
 
 
 def check_ready(settings: Settings, response: Response) -> None:
-    """Raises CallFailed if /ready says that the server does not serve. A 404 may come from a proxy, and does not."""
+    """Raises CallFailed if /ready says that the server does not serve. A 404 may come from a proxy, and counts as
+    ready."""
     if response.status >= 500:
         try:
             reason = str(json.loads(response.body)["reason"]).removesuffix(".")
