@@ -1,4 +1,5 @@
-"""Lambda's formats: the records of an SQS event, the filters on them, and the partial batch response. Pure."""
+"""Lambda's formats: the records of an SQS event, the filters on them, and the partial batch response. It does no
+I/O."""
 
 from __future__ import annotations
 
@@ -59,7 +60,7 @@ class Filters:
     """Selects the records that reach a function, by its mapping's event patterns."""
 
     def __init__(self, patterns: Sequence[str | dict[str, Any]]) -> None:
-        """Raises ConfigError."""
+        """Parses the patterns. Raises ConfigError for a pattern that is invalid or would delete every message."""
         if isinstance(patterns, str | dict) or len(patterns) > FILTERS_MAX:
             raise ConfigError(f"expected a list of at most {FILTERS_MAX} filters")
         self._rules: list[event_patterns.Rule] = []
@@ -106,7 +107,8 @@ def _read_object(body: str) -> object:
 
 
 def is_error(response: bytes) -> bool:
-    """Returns whether it is what a runtime writes for an error, or Lambda's emulator for a timeout."""
+    """Returns whether the response is the error object of a Lambda runtime, or the timeout text of Lambda's
+    emulator."""
     try:
         decoded = json.loads(response.decode(errors="replace"))
     except (ValueError, RecursionError):

@@ -1,4 +1,5 @@
-"""The three kinds of function: a callable of this process, a handler in child processes, and a URL."""
+"""Calls the user's Lambda-style function for a trigger. The function is a callable in this process, a Python handler in
+child processes, or a URL."""
 
 from __future__ import annotations
 
@@ -21,7 +22,8 @@ from cqs.util.descendants import kill_group
 
 IMPORT_S_MAX = 60
 START_S_MAX = 300
-"""What an Invoke API may take beyond the timeout, which it enforces itself: it may have to fetch and start an image."""
+"""The extra time that a call to an Invoke API gets, since it may have to fetch and start an image. The API enforces the
+function's timeout itself."""
 INVOKE_PATH = "/2015-03-31/functions/{}/invocations"
 _INVOKE_PATH = re.compile(INVOKE_PATH.format("([^/]+)") + "$")
 
@@ -107,7 +109,7 @@ class _Process:
         return answer[1:]
 
     async def stop(self) -> None:
-        """Lets an idle process clean up first."""
+        """Ends an idle process, and lets it clean up first."""
         if not self.has_ended:
             try:
                 await self._child.close(EXIT_S_MAX)

@@ -39,7 +39,7 @@ class Mapping:
     """How many seconds a call may take."""
     report_batch_item_failures: bool = False
     filters: Sequence[str | dict[str, Any]] = ()
-    """Patterns. If there are any, a message that matches none is deleted."""
+    """The event patterns that select messages. If there are any, a message that matches none is deleted."""
     name: str = ""
     """The function's name, in its context and the log."""
     directory: str = "."

@@ -1,4 +1,5 @@
-"""Feeds one queue to one function.
+"""Receives the messages of one queue, and calls one function with batches of them, as AWS Lambda does. A received
+message is held by a lease: it stays hidden until its visibility timeout ends.
 
     receive ──► filter ──► gather ──► invoke ──► succeeded: deleted
                   └──► deleted          ├──────► failed: left to return after the queue's visibility timeout
@@ -40,9 +41,9 @@ from cqs.trigger.source import QueueSource
 WAIT_S = 2
 """The length of a long poll. A stop waits for it, since the messages of a cancelled one would stay hidden."""
 MARGIN_S = 5
-"""How long before its end the lease of a running call is first extended; at most half of it."""
+"""How long before its end the lease of a running call is first extended. A short lease is extended half-way instead."""
 _LATENCY_S = 0.25
-"""How much earlier than its answer a receive is taken to have hidden its messages."""
+"""The assumed time between the server's hiding a message and the arrival of its answer."""
 _log = structlog.get_logger("cqs.trigger")
 
 
@@ -51,11 +52,11 @@ class _Lease:
     handle: str
     id: str
     group: str | None
-    """Only in a FIFO queue."""
+    """The message group in a FIFO queue, and None in any other."""
     record: bytes
-    """Empty once the message has failed."""
+    """The message as a record of Lambda's event, in JSON. It is emptied once the message has failed."""
     began_s: float
-    """When it was last given the length of a receive's."""
+    """When the lease began, or was last restarted with its full length."""
     extend_at_s: float
     held_until_s: float
     """When the lease ends, as far as the server has confirmed."""

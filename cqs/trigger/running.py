@@ -1,4 +1,4 @@
-"""Starts the pollers of some mappings, and stops them."""
+"""Runs triggers from start to stop. Each mapping, which says which queue calls which function, gets one poller."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ from cqs.util.frames import framed, take_frames
 OK, ERROR = b"+", b"-"
 _LOG_GROUP = "/aws/lambda/{}"
 _ORPHAN_S = 5
-"""How long after its timeout a call ends whose parent is not there to kill it."""
+"""How long after a call's timeout the child exits by itself, in case its parent is not there to kill it."""
 EXIT_S_MAX = 2.0
 _PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 

@@ -1,4 +1,5 @@
-"""The consumer's `Source` for any queue. Only pools have ChangeLeases, so SQS's batch actions make the changes."""
+"""Receives, hides and deletes the messages of a trigger's queue. It adapts the job library's `Source`, whose action
+ChangeLeases works only on pools, to any queue by using SQS's batch actions."""
 
 from __future__ import annotations
 
@@ -22,14 +23,15 @@ class QueueSource(Source):
     for the queue's visibility timeout, or for LEASE_S if it has none."""
 
     on_extended: Callable[[str, float, float], None]
-    """Called with a handle, the monotonic time at which its extension was sent, and the seconds."""
+    """Called after a confirmed extension, with the receipt handle, the monotonic time at which it was sent, and its
+    length in seconds."""
     arn: str
     visibility_s: int
     refused_deletes = 0
     _system_attributes = _message_attributes = ("All",)
 
     def __init__(self, queue: str, endpoint: str | None, is_retrying: bool) -> None:
-        """Raises ConfigError."""
+        """Raises ConfigError unless `queue` is the name or URL of a queue."""
         standard = queue.removesuffix(".fifo")
         try:
             location = locate(standard, endpoint)

@@ -1,4 +1,5 @@
-"""Makes mappings of those in a CloudFormation template, by finding a way to call each function."""
+"""Turns the event source mappings of a CloudFormation template into triggers, by finding a way to call each
+function."""
 
 from __future__ import annotations
 
