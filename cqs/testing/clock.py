@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 
 _START_MS = 1_790_000_000_000
-"""September 2026; a fixed start keeps a test's addresses and receive numbers the same in every run."""
+"""The default start, in September 2026. A fixed start keeps a test's message ids and receive numbers the same in every
+run."""
 
 
 class ManualClock:

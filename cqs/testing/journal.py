@@ -1,4 +1,5 @@
-"""A journal without a recorder process: it records in this process, when told to."""
+"""A journal for tests. The real journal hands its events to a recorder process; this one writes them in the test's
+process, on request."""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ class JournalHere(Journal):
         self.writing.open()
 
     def flush(self) -> None:
-        """Writes what was reported."""
+        """Writes the buffered events."""
         if (frame := self.buffer.take()) is None:
             self.writing.tick()
         while frame is not None:
@@ -28,7 +29,7 @@ class JournalHere(Journal):
             frame = self.buffer.take()
 
     def finish(self) -> None:
-        """Writes what was reported, and the closing line. Idempotent."""
+        """Writes the buffered events and the closing line. Idempotent."""
         self.flush_empty_receives()
         self.flush()
         self.writing.close()

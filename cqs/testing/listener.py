@@ -13,12 +13,13 @@ from cqs.topic import Copy, Published, Topic
 
 class RecordingListener:
     """Records the events that a `cqs.event_listener.EventListener` gets, in order. `heard` has one entry per event: its
-    name, the queue's name, and the addresses, or the number for events without addresses."""
+    name, the queue's name, and the addresses (the messages' ids as numbers), or a count for events without
+    addresses."""
 
     def __init__(self) -> None:
         self.heard: list[tuple[str, str, tuple[int, ...]]] = []
         self.moves: list[tuple[str, str, tuple[tuple[int, Message], ...]]] = []
-        """Source, target, and old addresses with new messages, of each `moved`."""
+        """For each `moved` event: the source queue, the target queue, and the pairs of old address and new message."""
         self.hides: list[tuple[Receipt, int]] = []
         """The arguments of each `hidden`."""
         self.publishes: list[Published] = []

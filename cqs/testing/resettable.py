@@ -25,7 +25,8 @@ from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
 
 ADVANCE_S_MAX = 10 * 365 * 86_400
-"""In total. Far beyond any retention, and well within the time that a message's address can hold."""
+"""The most that the clock can be advanced in total. It is far beyond any retention, and well within the time that a
+message id can hold."""
 
 
 def run(loaded: Loaded[Config]) -> int:
@@ -58,7 +59,7 @@ class _Instance:
     clock: _ShiftedClock = field(default_factory=_ShiftedClock)
     engine: Engine | None = None
     closed: asyncio.Event = field(default_factory=asyncio.Event)
-    """It takes no more requests, on any connection."""
+    """Set once this server takes no more requests, on any connection."""
     is_reset: bool = False
 
     async def reset(self) -> None:
@@ -87,7 +88,7 @@ class ResettableServer:
     signals. Belongs to the event loop in which it is created."""
 
     def __init__(self, loaded: Loaded[Config]) -> None:
-        """Raises ConfigError."""
+        """Sets up the process for serving. Raises ConfigError."""
         assert loaded.config.storage.is_in_memory
         self._loaded = loaded
         self._certificate = prepare_process(loaded)
@@ -97,7 +98,8 @@ class ResettableServer:
         self._is_stopped = False
 
     async def serve(self, on_start: Callable[[Banner], None]) -> int:
-        """Serves until `stop` or a signal; returns the exit code. Calls `on_start` once. Raises like `run`."""
+        """Serves until `stop` or a signal; returns the exit code. Calls `on_start` once. Raises ConfigError,
+        CannotStart or StoreUnavailable."""
         config, stop, is_first = self._loaded.config, self._stop, True
 
         def on_serving(engine: Engine, banner: Banner) -> None:
@@ -126,7 +128,8 @@ class ResettableServer:
         await self._wait_for_instance()
 
     async def advance(self, seconds: float) -> int:
-        """Moves the current server's clock forward, as `Controls.advance` describes."""
+        """Moves the current server's clock forward, does the work that has become due, and returns the new time in ms.
+        Raises ValueError for a negative or too large step."""
         return await (await self._wait_for_instance()).advance(seconds)
 
     def stop(self) -> None:

@@ -52,7 +52,7 @@ class Server:
         self._child: _Child | None = None
         self._environ: dict[str, str] = {}
         self._reset_at = 0
-        """The size of the log then."""
+        """The size of the log at the last reset."""
 
     def __enter__(self) -> Self:
         if self._child is not None:

@@ -1,4 +1,5 @@
-"""The process of a `cqs.testing.Server`: `python -m cqs.testing.serving SOCKET`."""
+"""The child process of a `cqs.testing.Server`. It runs a server in memory, and takes the commands start, reset and
+advance over a socket: `python -m cqs.testing.serving SOCKET`."""
 
 from __future__ import annotations
 
@@ -25,11 +26,11 @@ with importing_server():
 
 _FIXED = REQUIRED | {"data_dir": None, "postgres": None}
 _DEFAULTS = QUICK_RESET | {"host": "127.0.0.1", "port": 0, "public_url": ""}
-"""These take precedence over a file, which may be written for a deployment."""
+"""The default settings of a test server. They take precedence over a file, which may be written for a deployment."""
 
 
 class _Parent:
-    """Reads the commands of the `Server` and answers them, as `cqs.testing.server` describes."""
+    """Reads the commands of the parent's `Server` and answers them, each as one line of JSON."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
