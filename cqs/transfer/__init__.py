@@ -8,10 +8,10 @@
     import_progress                   the checkpoints from which an interrupted import continues
     copying, pool_calls, topic_calls  the calls to a server that they share
 
-Nothing here prints. Progress goes to the caller's `show`, and what is left out or differs to its `warn`.
+Nothing here prints. Progress goes to the caller's `show`. Omissions and differences go to its `warn`.
 """
 
 from collections.abc import Callable
 
 Notify = Callable[[str], None]
-"""Takes one line for the user. It may quote a server or a file, and is not escaped."""
+"""A callback that shows the user one line. The line may quote a server or a file, and is not escaped."""

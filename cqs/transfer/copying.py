@@ -1,4 +1,5 @@
-"""Copies messages between queues, on one server or two: PeekMessages there, ImportMessages here."""
+"""Helps to copy messages between queues, on one server or two. It reads them with PeekMessages, and converts them into
+entries of ImportMessages. A copy gets a new message id, so a background job carries its first id in an attribute."""
 
 from __future__ import annotations
 
@@ -51,8 +52,9 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportE
 
 
 def to_exported(message: PeekedMessage, *, is_pool: bool) -> PeekedMessage:
-    """Undoes what `to_import_entry` does for a job: its first id becomes the message's id again, as a dead letter has
-    it. So an export has the attributes that the sender gave, however often the job has been imported."""
+    """Returns the message as it is exported. If an earlier import has put a job's first id into an attribute, that
+    attribute is removed, and becomes the message's id again. So an export has the attributes that the sender gave,
+    however often the job has been imported."""
     attributes = dict(message.message_attributes)
     added = attributes.pop(JOB_ID, None)
     if added is None or added.data_type != "String" or ids.parse(job_id := added.string_value or "") is None:

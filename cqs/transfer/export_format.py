@@ -13,7 +13,7 @@
 
 Older readers refuse a newer version.
 
-It is written in ASCII, which no shell's redirection damages and no terminal obeys.
+It is written in ASCII, which no shell's redirection damages and which holds no control codes for a terminal.
 """
 
 from __future__ import annotations
@@ -153,7 +153,7 @@ def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
 
 
 def identify(message: PeekedMessage) -> bytes:
-    """Returns what a digest of messages takes from each."""
+    """Returns the bytes that a message adds to the export's digest: its id in the store and its body's MD5."""
     return f"{message.address} {message.md5_of_body}\n".encode()
 
 
@@ -162,7 +162,7 @@ def encode_line(line: Line) -> bytes:
 
 
 def normalize(text: str | bytes) -> bytes:
-    """Returns what the checksum takes from a line: all its members, however they are spaced, ordered and escaped."""
+    """Returns a line's JSON in a canonical form for the checksum, so that spacing, order and escapes do not matter."""
     return json.dumps(json.loads(text), sort_keys=True).encode()
 
 

@@ -1,4 +1,7 @@
-"""Reads the queues, topics and messages of a server, and writes them as an export. It changes nothing there."""
+"""Reads the queues, topics and messages of a server, and writes them as an export. It changes nothing there.
+
+An export also has the undelivered copies: the published messages that the server still holds for a subscription.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +51,8 @@ class Incomplete(CqsError):
 
 @dataclass(frozen=True, slots=True)
 class ExportPlan:
-    """Lists what an export will hold. `queues` are by URL. `undelivered` has the topic's name and the endpoint of each
-    subscription that holds copies, by its ARN."""
+    """Lists what an export will hold. `queues` are by URL. `undelivered` maps the ARN of each subscription that holds
+    copies to its topic's name and its endpoint."""
 
     queues: dict[str, QueueLine]
     topics: list[TopicLine]
@@ -60,15 +63,15 @@ class ExportPlan:
 @dataclass(frozen=True, slots=True)
 class Exporter:
     """Exports one account of a server: `plan` reads its definitions, and `write` writes them with the messages. Methods
-    raise CallFailed, and Incomplete unless `may_lack`: then they warn."""
+    raise CallFailed. If something can't be exported, they raise Incomplete, or with `may_lack` only warn."""
 
     client: Client
     warn: Notify
     may_lack: bool = False
 
     def plan(self, queues: Sequence[str], *, has_messages: bool, has_passwords: bool) -> ExportPlan:
-        """Reads the definitions of the named queues, or of all queues and topics if none is named. `has_passwords`
-        includes those of webhooks. Also raises AmbiguousQueue."""
+        """Reads the definitions of the named queues, or of all queues and topics if none is named. With
+        `has_passwords`, the URLs of webhooks keep their passwords. Also raises AmbiguousQueue."""
         client = self.client
         described = _describe_all(client, [client.queue_url(queue) for queue in queues] or self._list_queues())
         topics = [] if queues else _describe_topics(client, self.warn, has_passwords=has_passwords)

@@ -1,5 +1,5 @@
-"""Finds out what a server would make of another's definitions, and changes nothing there. A migration and its dry run
-both begin with it, and so leave out the same."""
+"""Predicts which queues, topics and subscriptions the target of `cqs migrate` would refuse, without changing it. A
+migration and its dry run both begin with this forecast, so they leave out the same definitions."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ class Rules(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """Predicts which queues, topics and subscriptions the target of a migration would refuse. `predict` is told what
-    only a dry run has to say, since an import says it itself. Methods raise CallFailed."""
+    """Predicts which queues, topics and subscriptions the target of a migration would refuse. `predict` gets the
+    warnings that only a dry run prints; a real run gives them later, as it imports. Methods raise CallFailed."""
 
     client: Client
     rules: Rules

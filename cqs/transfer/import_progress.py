@@ -1,8 +1,10 @@
-"""How far an import has come. The server keeps that, as a checkpoint for each queue, so any machine can continue.
+"""Tracks how far `cqs import` has come, so that an interrupted import can continue from any machine. The server stores
+a checkpoint for each queue.
 
 An import is known by the name of its source queue. A checkpoint has the number of messages that are stored, and a
-digest of them: a repeat leaves those out only if its own are the same. The checkpoints are removed at the end, so that
-importing a file again adds its messages again. The first one goes last, and says FINISHED meanwhile.
+digest of them. A repeated import skips that many messages, but only if they have the same digest. The checkpoints are
+removed at the end, so that importing a file again adds its messages again. The first queue's checkpoint is removed
+last, and says FINISHED until then.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ from cqs.transfer.export_format import identify
 
 FINISHED = "finished"
 NODES_TRIED = 50
-"""During an upgrade, a load balancer passes some calls to nodes that keep no checkpoints."""
+"""How often a call is tried while it is refused as unknown. During an upgrade, a load balancer passes some calls to
+nodes that keep no checkpoints."""
 
 
 class OtherInput(CqsError):
@@ -32,13 +35,13 @@ class OtherInput(CqsError):
 
 
 class Progress:
-    """Keeps the checkpoint of an import into one queue or subscription, which `members` names. Methods raise
-    CallFailed."""
+    """Keeps the checkpoint of an import into one queue or subscription, whose QueueUrl or SubscriptionArn is in
+    `members`. Methods raise CallFailed."""
 
     def __init__(self, client: Client, members: Mapping[str, Any], source: str, *, is_restart: bool) -> None:
         self.members = members
         self.is_kept = True
-        """False on a server that keeps no checkpoints."""
+        """Whether the server keeps checkpoints. Older servers do not."""
         self._client, self._id = client, sha256(source.encode()).hexdigest()
         self._count, self._digest, self._saved = 0, sha256(), ""
         try:
@@ -91,7 +94,8 @@ class Progress:
 
 
 def finish(progresses: Sequence[Progress]) -> None:
-    """Removes the checkpoints of an import whose input has ended. Raises OtherInput, and as `Progress.save`."""
+    """Removes the checkpoints of an import whose input has ended. Raises OtherInput, CallFailed, or CqsError if a queue
+    was purged or another import is running."""
     if not (kept := [one for one in progresses if one.is_kept]):
         return
     mark = f"{FINISHED} {sha256(' '.join(one.checkpoint for one in progresses).encode()).hexdigest()}"

@@ -35,7 +35,8 @@ class HasArn(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Pairs a queue of the export with its URL and attributes on the server."""
+    """Pairs a queue of the export with its URL and attributes on the server. `number` is its line in the export, and
+    `is_marked` says whether it has the tag UNFINISHED."""
 
     number: int
     line: QueueLine
@@ -75,7 +76,8 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
 
 
 def mark_unfinished(tags: Mapping[str, str], *, has_more_steps: bool) -> dict[str, str]:
-    """Returns the tags to create a queue or topic with. One that has all the tags it may have goes without the mark."""
+    """Returns the tags to create a queue or topic with. UNFINISHED is added if more steps follow and there is room for
+    another tag."""
     return {**tags, UNFINISHED: "unfinished"} if has_more_steps and len(tags) < TAGS_MAX else dict(tags)
 
 
@@ -90,8 +92,9 @@ def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> s
 
 
 def rewrite_arns(text: str, service: str, old: str, new: str, targets: Mapping[str, HasArn]) -> str:
-    """Rewrites the service's ARNs in the account of the ARN `old`, also patterns: to those of `targets`, by name, else
-    to the account and region of the ARN `new`. Other ARNs, such as principals, stay."""
+    """Rewrites the ARNs and ARN patterns in `text` that belong to this service and to the account of the ARN `old`. A
+    name that is in `targets` gets its target's ARN, and any other name gets the account and region of the ARN `new`.
+    Other ARNs, such as principals, stay."""
     _, partition, _, new_region, account, _ = new.split(":")
 
     def translate(arn: re.Match[str]) -> str:

@@ -46,8 +46,8 @@ class TopicTarget:
 
 
 def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) -> dict[str, TopicTarget]:
-    """Creates the topics that the server lacks. Takes the topics by their line numbers and returns them by name; none,
-    with a warning, on a server without topics. One that exists is not changed. Raises BadLine."""
+    """Creates the topics that the server lacks. Takes the topics by their line numbers and returns them by name. An
+    existing topic is not changed. If the server has no SNS, it warns and returns none. Raises BadLine."""
     if not lines:
         return {}
     with blaming(min(lines)):
@@ -89,8 +89,8 @@ def translate_queue(queue: QueueLine, topics: Mapping[str, TopicTarget]) -> Queu
 def subscribe_queues(
     client: Client, topics: Mapping[str, TopicTarget], queues: Mapping[str, Target], warn: Notify
 ) -> None:
-    """Adds the subscriptions that are missing. A warning names each that the caller may not make, and how a topic that
-    existed differs. Raises BadLine."""
+    """Adds the subscriptions that are missing. Warns of each subscription that the caller may not make, and of each
+    existing topic that differs from the export. Raises BadLine."""
     for topic in topics.values():
         with blaming(topic.number):
             found = describe_topic(client, topic.arn)
@@ -105,8 +105,8 @@ def subscribe_queues(
 def warn_of_refusals(
     client: Client, topics: Mapping[str, TopicTarget], queues: Mapping[str, Target], warn: Notify
 ) -> None:
-    """Names each subscription that can't deliver, as far as the server tells; and each policy that was left with the
-    old account's topics, since the export has none. Raises BadLine."""
+    """Warns of each subscription that the server says can't deliver. Also warns of each queue policy that still names
+    the old account's topics, because the export has no topics. Raises BadLine."""
     for queue in queues.values():
         policy = queue.line.attributes.get("Policy", "")
         sources = " ".join(_SOURCE_ACCOUNTS.findall(policy) + _TOPIC_ACCOUNT.findall(policy))
@@ -123,8 +123,8 @@ def warn_of_refusals(
 
 
 def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues: Mapping[str, Target]) -> str:
-    """Returns the ARN of the subscription that stands for this one of the export, or an empty string if there is none.
-    Only Subscribe tells that of a pending webhook, which is thus asked to confirm once more. Raises CallFailed."""
+    """Returns the ARN of the subscription that was imported for this endpoint, or an empty string if there is none.
+    Only Subscribe tells the ARN of a pending webhook, which is thus asked to confirm once more. Raises CallFailed."""
     for one in (one for one in topic.line.subscriptions if mask_password(one.endpoint) == endpoint):
         wanted = _identify(replace(one, endpoint=rewrite_arns(one.endpoint, "sqs", topic.line.arn, topic.arn, queues)))
         for listed in list_subscriptions(client, topic.arn):

@@ -1,4 +1,8 @@
-"""Creates the queues and topics of an export and stores its messages."""
+"""Creates the queues and topics of an export and stores its messages.
+
+Each batch is stored with a checkpoint, from which an interrupted import continues. A copy is a published message that a
+subscription had not delivered when it was exported.
+"""
 
 from __future__ import annotations
 
@@ -51,8 +55,9 @@ class _Waiting(NamedTuple):
 
 @dataclass(eq=False)
 class Importer:
-    """Imports lines in their order, so that what is stored is always the first messages of the file. Leaves out the
-    first `skip`, and unless `is_restart` those that an interrupted import has stored."""
+    """Imports lines in their order, so that the stored messages are always the first ones of the file. It leaves out
+    the first `skip` messages. Unless `is_restart` is set, it also leaves out the messages that an interrupted import
+    has stored."""
 
     client: Client
     show: Notify
@@ -106,6 +111,7 @@ class Importer:
         return End(len(self._targets), self._imported - self._copies, len(self._topics), self._copies)
 
     def describe_state(self) -> str:
+        """Returns a sentence that says how far a failed import has come, and how to continue it."""
         doubt = f", and perhaps the next {self._in_doubt}" if self._in_doubt else ""
         done = self.skip + self._earlier + self._imported
         if not done:
@@ -182,7 +188,7 @@ class Importer:
         self.show(f"importing: {counted(self._imported, 'message')}")
 
     def _store(self, progress: Progress, batch: Sequence[_Waiting]) -> dict[str, str] | None:
-        """Stores the messages up to the first that is refused, and returns why that is."""
+        """Stores the messages up to the first that is refused. Returns that refusal, or None."""
         entries = msgspec.to_builtins([one.entry for one in batch])
         if progress.is_kept or "QueueUrl" not in progress.members:
             failed = progress.save(batch[-1].checkpoint, entries)

@@ -1,4 +1,5 @@
-"""Lists all messages of a queue, or all copies that a subscription has not delivered, and tells what it may lack."""
+"""Lists all messages of a queue, or all published messages that a subscription has not delivered, and reports when the
+list may be incomplete. A message is identified by its address, which is its id in the store."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from cqs.transfer import Notify
 from cqs.transfer.copying import peek_pages
 
 _STATES = ("delayed", "in_flight", "ready", "in_flight")
-"""In the order in which messages pass through them, so that few are missed."""
+"""The states to peek at, in the order in which messages pass through them, so that few messages are missed."""
 _COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", "Delayed")]
 
 
@@ -79,8 +80,8 @@ class Lister:
 
     def _check_peeked(self, url: str, spool: sqlite3.Connection) -> None:
         """Tells `lack` if peeking may have missed messages. CQS 0.3.0 lists one state at a time. Messages that are
-        found both before and after a count were there during it. So if they are as many as it says, none that stayed in
-        the queue is missing."""
+        found both before and after a count were there during it. So if their number reaches the count, no message that
+        stayed in the queue is missing."""
         attributes = self.client.get_queue_attributes(url)
         count = sum(int(attributes[name]) for name in _COUNTS)
         again = ((one.address,) for one in self._peek_states(url))

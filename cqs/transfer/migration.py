@@ -39,9 +39,9 @@ from cqs.util.plural import counted
 
 THREADS = 8
 TURN_BATCHES = 20
-"""A queue then lets the others have their turn."""
+"""The most batches that a thread moves from one queue before the other queues get their turn."""
 IDLE_POLL_S = 1
-"""Only a long poll asks all of Amazon's servers."""
+"""The wait of a receive once the source seems empty. Only a long poll asks all of Amazon's servers."""
 _IMPORT_ATTEMPTS = 3
 _PROBE_TAG = "cqs-migrate"
 _COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", "Delayed")]
@@ -100,7 +100,7 @@ class Migration:
 
     def plan(self, names: Sequence[str], rules: Rules, *, is_dry_run: bool) -> None:
         """Reads the named queues and their dead-letter queues, or all queues and topics, and leaves out what the rules
-        refuse. A dry run also warns of what `prepare` would. Changes nothing."""
+        refuse. A dry run also gives the warnings that `prepare` would give. Changes nothing."""
         with _naming("the source"):
             plan = self._read_definitions(names)
         self._warn_of_copies(plan.topics)
@@ -123,7 +123,8 @@ class Migration:
             self._predict_takes_messages()
 
     def prepare(self) -> None:
-        """Creates what the target lacks. Checks that it takes messages, before any uses up a receive at the source."""
+        """Creates the queues and topics that the target lacks. Checks that the target takes messages, before any
+        message's receive count is raised at the source."""
         told: set[str] = set()
 
         def warn_once(text: str) -> None:
@@ -329,8 +330,8 @@ class Migration:
         return to_import_entry(peeked, is_pool=target.line.is_pool)
 
     def _import(self, target: Target, entries: Sequence[ImportEntry]) -> ImportMessagesResult:
-        """Calls ImportMessages at the target. A call in doubt is repeated here, since another receive would count
-        towards the source's redrive limit."""
+        """Calls ImportMessages at the target. A call with an unknown outcome is repeated here, since another receive
+        would count towards the source's redrive limit."""
         attempts_left = _IMPORT_ATTEMPTS
         with _naming(f"the target, {target.line.name}"):
             while True:

@@ -1,4 +1,8 @@
-"""Lists the tenants and zones of a pool, and reads and writes a tenant's own limits."""
+"""Lists the tenants and zones of a pool, and reads and writes a tenant's own limits.
+
+A zone is a message group, and its tenant is the group's id up to the first `/`. A tenant's own limits override the
+pool's defaults.
+"""
 
 from __future__ import annotations
 

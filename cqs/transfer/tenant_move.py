@@ -1,11 +1,12 @@
-"""Moves a tenant's messages and own limits to another pool, on the same server or another.
+"""Moves a tenant's messages and own limits to another pool, on the same server or another. A tenant is the part of a
+message group id before the first `/`, and its own limits are those that override the pool's defaults.
 
     source:  note ─► pause ─┐              ┌─► peek ─┐          ┌─► delete ─► until empty ─► reset limits ─► drop note
     target:                 └─► set limits ┘         └─► import ┘
 
 A move may be killed between any two calls and run again, from any machine:
 
-- A message is deleted only once its copy is durable. A kill in between repeats one batch, less those that hold a key.
+- A message is deleted only once its copy is durable. A kill in between repeats one batch, except jobs with a key.
 - Before the move pauses a tenant, it notes in a tag of the source that the pause is its own, and not to be moved.
 - The limits are at the target before any message, so that none escapes a pause or a rate. A source without own limits
   leaves the target's alone: that is also how it looks after a move.
@@ -89,7 +90,8 @@ class Move:
         return self._source.read_tag(self._note) is not None or self._is_any_stored()
 
     def list_risks(self) -> list[str]:
-        """Returns warnings of where the target keeps messages less well than the source."""
+        """Returns a warning for each setting by which the target could lose or refuse messages that the source
+        keeps."""
         ours, theirs = (
             place.call("GetQueueAttributes", AttributeNames=["All"])["Attributes"]
             for place in (self._source, self._target)
@@ -170,7 +172,7 @@ class Move:
         return self.moved > before
 
     def _split(self, page: list[PeekedMessage]) -> Iterator[dict[str, ImportEntry]]:
-        """Yields batches that fit into one call, by address."""
+        """Yields batches that fit into one call. Each entry's key is the message's id at the source."""
         batch: dict[str, ImportEntry] = {}
         room = BATCH_BYTES
         for message in page:

@@ -64,7 +64,7 @@ def read_tags(client: Client, arn: str) -> dict[str, str]:
 
 def describe_topic(client: Client, arn: str, *, has_passwords: bool = False) -> TopicLine:
     """Reads a topic's attributes, tags and subscriptions. Each subscription takes a call, and one that ends meanwhile
-    is left out. With `has_passwords`, URLs have those that the server tells the caller."""
+    is left out. With `has_passwords`, URLs include the passwords that the server tells the caller."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
     tags = read_tags(client, arn)
     subscriptions = []

@@ -18,7 +18,7 @@ _IF_EDITED = "If it was edited on purpose, say --no-verify"
 
 def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None) -> Iterator[tuple[int, Line]]:
     """Yields each line that it has checked, and raises BadLine at the first that is wrong. With `warn` the export may
-    have been edited: checksums are ignored, and counts that differ are only told."""
+    have been edited: checksums are ignored, and counts that differ only cause a warning."""
     queues: set[str] = set()
     counts: Counter[type] = Counter()
     digest = sha256()
