@@ -1,4 +1,4 @@
-"""The data folder, and what every server may keep in it."""
+"""Locates the server's data directory, and names the file in it that holds the master key."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MASTER_KEY_FILE = "master.key"
 
 
 def resolve_data_dir(storage: Storage) -> Path:
-    """Returns the absolute path of the data folder. Raises ConfigError if it is in a home and this user has none."""
+    """Returns the absolute path of the data folder. Raises ConfigError if its leading `~` can't be expanded."""
     try:
         return with_home(storage.data_dir).absolute()
     except ValueError as error:

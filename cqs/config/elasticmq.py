@@ -1,6 +1,7 @@
-"""Translates ElasticMQ's configuration (HOCON), in the spellings of its versions 1 and 2.
+"""Translates the configuration file (HOCON) of ElasticMQ 1 or 2 into CQS's settings and queues.
 
-Where it listens is not taken over: ElasticMQ's files say 0.0.0.0 as a matter of course, which here is a decision.
+The address to listen on is not taken over. ElasticMQ's files routinely say 0.0.0.0, but opening CQS to the network must
+be a deliberate choice.
 """
 
 from __future__ import annotations

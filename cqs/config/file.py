@@ -15,7 +15,8 @@ from cqs.util.toml import parse_toml
 
 _ELASTICMQ_SECTION = r"(queues|aws|node-address|rest-sqs|rest-stats|(queues|messages)-storage|auto-create-queues)"
 _ELASTICMQ = re.compile(rf'^[ \t{{]*(include[ \t]+[\w(]*"|"?{_ELASTICMQ_SECTION}"?(\.|\s*[=:]?\s*\{{))', re.MULTILINE)
-"""Its files are known by their content, since TOML with a mistake is often valid HOCON, and would be ignored."""
+"""Recognizes an ElasticMQ file by its sections. Trying the parser would not do: TOML with a mistake is often valid
+HOCON, and its settings would then be ignored."""
 _TEMPLATE = re.compile(r"""(^[ \t]*|[{,]\s*)["']?(Resources|AWSTemplateFormatVersion)["']?\s*:""", re.MULTILINE)
 
 

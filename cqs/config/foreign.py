@@ -1,5 +1,8 @@
-"""What the readers of other servers' configuration files share: each translates its file into the table that a TOML
-file of ours would have, and whatever it did not take is named as ignored."""
+"""Helpers for reading the configuration files of other servers, such as ElasticMQ and goaws.
+
+Each reader translates its file into the table that CQS's own TOML file would give. It takes the keys that it
+understands out of a `Section`, and the keys that remain are reported as ignored.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,8 @@ from typing import Any
 
 FIFO = ".fifo"
 LENIENCY = {"purge_wait": "false", "lenient_attributes": "true"}
-"""The settings that allow what ElasticMQ and goaws allow and AWS refuses. Programs written for those rely on it."""
+"""The settings that make CQS as lenient as ElasticMQ and goaws. Programs written for those servers may make calls that
+AWS refuses."""
 
 
 class Section:
@@ -28,7 +32,7 @@ class Section:
         return list(self._left)
 
     def peek(self, name: str) -> object:
-        """Returns the value, which is not taken, or None if it is absent."""
+        """Returns a key's value without taking it, or None if it is absent."""
         return self._left.get(self._spell(name))
 
     def text(self, name: str) -> str:
@@ -54,7 +58,7 @@ class Section:
         return found
 
     def ignored(self) -> Iterator[str]:
-        """Yields the paths of all that has not been taken."""
+        """Yields the paths of the keys that have not been taken, also in inner sections."""
         yield from map(self._path_of, self._left)
         for child in self._children:
             yield from child.ignored()
@@ -76,13 +80,13 @@ def _fold(key: str) -> str:
 
 def to_dead_letter(name: str, count: str) -> dict[str, object]:
     """Returns the keys of `[[queue]]` for a dead-letter queue. A count that is no number is left for `read_queues` to
-    name."""
+    refuse."""
     return {"dead_letter": name, "max_receive_count": int(count) if count.isdecimal() else count}
 
 
 def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> tuple[dict[str, Any], list[str]]:
-    """Returns the settings that are given, and the queues with the dead-letter queues that they need. Also a warning
-    for each queue whose dead letters go to another queue than the file names, or to one that it does not declare."""
+    """Returns the TOML table of these settings and queues, and warnings. Empty settings are left out. A dead-letter
+    queue is added if the file does not declare it, and renamed if it has the wrong type; both cause a warning."""
     names = {queue["name"] for queue in queues}
     entries, implied, warnings = [], {}, []
     for queue in queues:
@@ -104,8 +108,8 @@ def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> tuple
 
 
 def _match_type(source: str, target: str) -> str:
-    """Returns the target if it has the source's type; else the nearest name of that type which is not the source's
-    own."""
+    """Returns a name for the dead-letter queue `target` that ends in .fifo exactly if `source` does. A changed name
+    never equals `source`."""
     if source.endswith(FIFO) == target.endswith(FIFO):
         return target
     stem, suffix = target.removesuffix(FIFO), FIFO if source.endswith(FIFO) else ""

@@ -1,4 +1,5 @@
-"""Translates goaws's configuration (YAML): the environment `Local`, as goaws does by default, or the only one."""
+"""Translates the YAML file of goaws, another SQS and SNS server, into CQS's settings, queues and topics. If the file
+has several environments, it reads `Local`, as goaws does by default."""
 
 from __future__ import annotations
 
@@ -98,7 +99,7 @@ def _translate_queue(queue: Section, defaults: dict[str, str]) -> dict[str, Any]
 
 def _translate_subscription(section: Section) -> dict[str, Any]:
     """Returns a subscription's table. It names a queue only if the protocol is SQS's, so that none is created
-    otherwise. Whether a webhook may be called is only known at the start, which it must not prevent."""
+    otherwise. A webhook is marked optional, so that the server still starts if it may not call that host."""
     queue, protocol = section.text("QueueName"), section.text("Protocol").lower()
     subscriber: dict[str, Any] = {"queue": queue if protocol in ("", "sqs") else ""}
     if protocol in WEBHOOK_PROTOCOLS:

@@ -32,8 +32,8 @@ _UPLOADED_FILE_AGE_MS = 30_000
 _FILE = values.path("file", "the path of a file")
 _KUBERNETES = re.compile(r"CQS_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?)")
 _KUBERNETES_PORT = re.compile(r"(tcp|udp|sctp)://\S+")
-"""Kubernetes sets these in every pod that sees a Service named `cqs` or `cqs-…`, as well as CQS_PORT=tcp://… or
-CQS_…_PORT."""
+"""These two patterns match the variables that Kubernetes sets for a Service named `cqs` or `cqs-…`, such as
+CQS_SERVICE_HOST and CQS_PORT=tcp://…. They are not settings, and are skipped."""
 
 
 class Given(NamedTuple):
@@ -46,8 +46,8 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[S]):
-    """Holds the settings, the origin of each (by name), the declared queues and topics, and warnings about what was
-    ignored or may not be meant as it was taken."""
+    """Holds the settings, the origin of each (by name), the declared queues and topics, and warnings about values that
+    were ignored or may be mistakes."""
 
     config: S
     origins: dict[str, str]
@@ -120,7 +120,8 @@ def load_schema(
 
 
 def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> None:
-    """Raises ConfigError for a setting that asks for a store. CQS_DATA_DIR does not: the image always sets it."""
+    """Raises ConfigError for a setting that conflicts with `testing`, such as a store. CQS_DATA_DIR is allowed, since
+    the Docker image always sets it."""
     for name, one in given.items():
         if name in testing.REQUIRED:
             is_conflict = _read(known[name], one) != known[name].kind.read(testing.REQUIRED[name])

@@ -1,5 +1,5 @@
-"""Prints the settings and their origins, for `cqs config`, and docs/reference/configuration.md from the same
-declarations (`cqs config --format markdown`)."""
+"""Formats the settings for `cqs config`: their values and origins as text or JSON, and their declarations as the page
+docs/reference/configuration.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COMMON = (
 
 
 def rows(loaded: Loaded[S]) -> list[tuple[Setting, str, str]]:
-    """Each setting with its value as a user would type it, secrets masked, and its origin."""
+    """Returns each setting with its value as a user would type it, secrets masked, and its origin."""
     return [
         (setting, setting.kind.told(getattr(getattr(loaded.config, setting.section), setting.field)), origin)
         for setting, origin in zip(settings(type(loaded.config)), loaded.origins.values(), strict=True)
@@ -32,7 +32,7 @@ def rows(loaded: Loaded[S]) -> list[tuple[Setting, str, str]]:
 
 
 def as_text(loaded: Loaded[S]) -> str:
-    """A table of name, value, origin, by section."""
+    """Returns a table of each setting's name, value and origin, by section."""
     table = rows(loaded)
     titles = {name: section.__doc__ or name for name, section in sections(type(loaded.config))}
     name_width = max(len(setting.name) for setting, _, _ in table)
@@ -56,12 +56,12 @@ def as_text(loaded: Loaded[S]) -> str:
 
 
 def as_json(loaded: Loaded[S]) -> str:
-    """One object: setting → value and origin."""
+    """Returns a JSON object that maps each setting to its value and origin."""
     return json.dumps({s.name: {"value": value, "origin": origin} for s, value, origin in rows(loaded)}, indent=2)
 
 
 def as_markdown(schema: type[Schema] = Config) -> str:
-    """The text of docs/reference/configuration.md."""
+    """Returns the text of docs/reference/configuration.md."""
     others = {setting.name: setting for setting in settings(schema)}
     common = [others.pop(name) for name in COMMON if name in others]
     parts = [_HEAD, _list_settings("Common settings", common)]

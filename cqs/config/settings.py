@@ -1,4 +1,5 @@
-"""All settings, each declared once, in sections. Their names for users follow from the fields: `cqs.config.schema`."""
+"""Declares all settings of a server, in sections. A field such as `is_in_memory` becomes the flag `--in-memory`, the
+variable CQS_IN_MEMORY and the TOML key `in_memory`. A section's docstring is its title in the help."""
 
 from __future__ import annotations
 
@@ -325,7 +326,7 @@ class Storage:
 
 
 class Unset(StrEnum):
-    """Defaults that mean something else than the same value given by the user; tell them apart with `is`."""
+    """Marks defaults that behave differently from the same value given by the user. Compare them with `is`."""
 
     REGION = "us-east-1"
 

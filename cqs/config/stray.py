@@ -1,4 +1,5 @@
-"""Removes what .env files and Windows scripts leave around a value: a CR, spaces, quotes.
+"""Removes stray characters around a setting's value: the CR, spaces and quotes that .env files and Windows scripts
+leave.
 
 Two kinds of values stay as written, with a warning, because the characters may be meant: a secret that is valid with
 them, and a path under which something is stored already.

@@ -1,4 +1,4 @@
-"""What the tables of the TOML file share, `[[queue]]` and `[[topic]]`: reading their keys, and wording mistakes."""
+"""Reads and checks the keys of the TOML tables `[[queue]]` and `[[topic]]`, and builds their error messages."""
 
 from __future__ import annotations
 
@@ -55,6 +55,7 @@ class Table:
             raise ConfigError(f"{self.label}: ({self.origin}) {error}") from error
 
     def refuse(self, key: str) -> ConfigError:
+        """Returns the error for this key's invalid value, for the caller to raise."""
         given = f"{key} = {self.values[key]!r} ({self.origin})"
         return ConfigError(f"{self.label}: {given} can't be used; expected {self.keys[key].expects}")
 
@@ -69,8 +70,8 @@ def read_tables(
     parent: Table | None = None,
     find_alias: Callable[[Mapping[str, object]], str] = lambda _: "",
 ) -> list[Table]:
-    """Returns the tables `[[header]]`. Each has only these keys, of which the first is its name; one for which
-    `find_alias` returns a text is called so, and needs no name. Raises ConfigError."""
+    """Returns the tables `[[header]]`. A table may have only these `keys`, and the first key holds its name. If
+    `find_alias` returns a text for a table, errors use that text, and the table needs no name. Raises ConfigError."""
     kind = f"{parent.label}, {header.rpartition('.')[2]}" if parent else header
     name_key = next(iter(keys))
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
@@ -91,7 +92,7 @@ def read_tables(
 
 
 def check_distinct(tables: Iterable[Table], identities: Iterable[object]) -> None:
-    """Raises ConfigError for the second table with an identity."""
+    """Raises ConfigError if two tables have the same identity."""
     seen = set()
     for table, identity in zip(tables, identities, strict=True):
         if identity in seen:

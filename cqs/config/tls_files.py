@@ -29,7 +29,8 @@ def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
 
 
 def find_redis_certificate(wanted: Backends) -> Callable[[ssl.SSLContext], None] | None:
-    """Returns what loads the client certificate for Redis into a context, or None without one. Raises ConfigError."""
+    """Returns a function that loads the client certificate for Redis into a context, or None without one. Raises
+    ConfigError."""
     if not (files := find_pair(wanted.redis_tls_cert, wanted.redis_tls_key, "redis_tls")):
         return None
     load = partial(load_chain, cert=files[0], key=files[1], prefix="redis_tls")

@@ -1,4 +1,4 @@
-"""Converts a number as people type it, in the file, a flag or the console, into the plain one that the API takes."""
+"""Converts numbers as people type them, such as "5m" or "256KiB", into the plain numbers that the API takes."""
 
 from __future__ import annotations
 

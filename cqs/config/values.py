@@ -26,11 +26,12 @@ _WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no"
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9_.*?-]{1,80}")
 MASK = "********"
 _ITEM = re.compile(r"(?:\s*rediss?\+sentinel://[^/]*)?[^,]+")
-"""An item of a list. The commas between the hosts of Sentinels do not end one."""
+"""Matches one item of a comma-separated list. The commas between the hosts of a Redis Sentinel URL do not end an
+item."""
 _PLACE = re.compile(
     r"((\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?)?(/[A-Za-z0-9._/-]*)?(\?db=[0-9]+)?(#[A-Za-z0-9._-]+)?"
 )
-"""A server's address, as far as it surely holds no password."""
+"""Matches the forms of a server's address that surely hold no password."""
 _PLACE_PAIR = re.compile(r"(host|hostaddr|port|dbname|sslmode)=[A-Za-z0-9._/:,-]+")
 _POSTGRES_URL = re.compile(r"postgres(ql)?://\S*")
 _S3_URL = re.compile(r"s3://[A-Za-z0-9._-]+(/[A-Za-z0-9._=-]+)*/?")
@@ -40,8 +41,8 @@ _ORIGIN = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5}|:\*)
 @dataclass(frozen=True, slots=True)
 class Kind:
     """Says how one type of setting is parsed, shown and described. `read` returns the value or raises ValueError;
-    `show` formats it as a user would type it; `mask` formats a secret for everybody. `brief` replaces `expects` in the
-    reference, whose introduction explains the formats."""
+    `show` formats it as a user would type it; `mask` formats it with its secrets hidden. `brief` replaces `expects` in
+    the reference, whose introduction explains the formats."""
 
     name: str
     expects: str
@@ -55,7 +56,7 @@ class Kind:
     brief: str | None = None
 
     def told(self, value: object) -> str:
-        """Formats a value as a user would type it, without what is secret."""
+        """Formats a value as a user would type it, with secrets masked."""
         return self.mask(value) if self.is_secret else self.show(value)
 
 
@@ -251,7 +252,8 @@ def command() -> Kind:
 
 
 def without_login(url: str) -> str:
-    """Returns the URL with its user and password masked; all but its scheme, where it is not of the usual form."""
+    """Returns the URL with its user and password masked. If the URL has an unusual form, all but its scheme is
+    masked."""
     scheme, mark, rest = url.partition("://")
     _, at, place = rest.rpartition("@")
     if not _PLACE.fullmatch(place):

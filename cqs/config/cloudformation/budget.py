@@ -1,10 +1,10 @@
-"""Bounds the time and memory that a template takes by its size. Aliases and references can repeat a value any number of
-times, so whatever is read or built is paid for, each time."""
+"""Limits the time and memory for reading a CloudFormation template, in proportion to its size. Aliases and references
+can repeat a value any number of times, so each value is charged whenever it is read or built."""
 
 from __future__ import annotations
 
 STEP = 50
-"""What one step costs. A character costs 1."""
+"""The cost of one step, such as visiting a value. A character costs 1."""
 _BASE, _PER_CHARACTER = 5_000_000, 400
 
 

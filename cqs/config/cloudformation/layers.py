@@ -1,4 +1,4 @@
-"""Where a function's layers are on this machine."""
+"""Finds the local folders and archives of the Lambda layers that a template gives a function."""
 
 from __future__ import annotations
 

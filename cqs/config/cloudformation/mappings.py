@@ -34,9 +34,9 @@ _DECISIVE = ("Enabled", "FilterCriteria", "FunctionResponseTypes")
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """Describes a Lambda function's code and settings, as far as the template gives them. Of one that the template does
-    not declare, only `name` is known. Whatever can't be resolved is empty or None; `unresolved` has the reason for each
-    variable that `environment` lacks."""
+    """Describes a Lambda function's code and settings, as far as the template gives them. If the template does not
+    declare the function, only `name` is known. Whatever can't be resolved is empty or None; `unresolved` has the reason
+    for each variable that `environment` lacks."""
 
     name: str
     logical_id: str = ""

@@ -1,8 +1,8 @@
 """Translates a template's queues, topics, subscriptions and policies into the tables of our TOML file.
 
-A value that only AWS knows is not needed where it has no effect: in a tag that does not start with `cqs:`, in
-encryption settings, and in policies unless they are enforced. That tag, setting or statement is left out with a
-warning; for a Deny, the whole policy is. Several policies of one queue are merged.
+Some values are known only to AWS. Such a value may be missing where it has no effect: in a tag that does not start with
+`cqs:`, in encryption settings, and in policies that are not enforced. That tag, setting or statement is left out with a
+warning. If the statement is a Deny, the whole policy is left out. Several policies of one queue are merged.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _ATTRIBUTES = {
 _WITHOUT_EFFECT = (
     "DisplayName", "KmsDataKeyReusePeriodSeconds", "KmsMasterKeyId", "SqsManagedSseEnabled", "TracingConfig",
 )  # fmt: skip
-"""They are only stored."""
+"""The attributes that CQS stores but does not act on."""
 _POLICIES = {
     sam.QUEUE_POLICY: (QUEUE, "Queues"),
     "AWS::SQS::QueueInlinePolicy": (QUEUE, "Queue"),
@@ -213,8 +213,9 @@ class _Translation:
             subscriptions.append(entry)
 
     def _add_policy(self, resource: Resource) -> None:
-        """Attaches a policy to its queues or topics. Where policies do not apply, one that can't be known is left out.
-        If it may deny something, so are the other policies of its queue or topic, which alone would allow too much."""
+        """Attaches a policy to its queues or topics. If policies are not enforced, a policy that can't be resolved is
+        left out. If it may deny something, the other policies of its queue or topic are left out too, since alone they
+        would allow too much."""
         kind, name = _POLICIES[resource.type]
         tables: list[Table] = []
 
@@ -289,7 +290,7 @@ def _is_of_aws(macro: Value) -> bool:
 
 
 def _is_only_of_others(subscriptions: Value) -> bool:
-    """Returns whether, as written, they are by protocols that are not taken over."""
+    """Returns whether the subscriptions, as written, use only protocols that are not taken over, such as lambda."""
     others = "(?i)^(application|email|email-json|firehose|lambda|sms)$"
     return subscriptions.mentions(others) and not subscriptions.mentions("(?i)^(sqs|https?)$")
 

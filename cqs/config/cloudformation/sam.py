@@ -1,5 +1,5 @@
-"""Adds to a template the queues, topics, subscriptions, policies and event source mappings that SAM's transform would,
-under the same logical ids."""
+"""Expands the shorthand of AWS's Serverless Application Model (SAM). It adds the queues, topics, subscriptions,
+policies and event source mappings that SAM's transform would add to a template, under the same logical ids."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def _allow(topic: object, queue_arn: object, queue_url: object, principal: objec
 
 
 def _copy(source: Value, *names: str) -> dict[str, Any]:
-    """Returns these members as written, or all."""
+    """Returns the named members as written, or all members if none is named."""
     return {name: one.written for name, one in source.members().items() if name in names or not names}
 
 

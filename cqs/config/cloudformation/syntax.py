@@ -33,7 +33,8 @@ class _Decimal(float):
 
 
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]
-    """Keeps as text a date, such as a policy's version, and digits that a number would lose, such as an account's."""
+    """Loads YAML, but keeps dates and numbers with leading zeros as text, such as a policy's version and an account
+    id."""
 
     def __init__(self, text: str, budget: Budget, repeated: list[Repeated]) -> None:
         super().__init__(text)

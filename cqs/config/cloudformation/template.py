@@ -1,6 +1,6 @@
-"""A template's values. Each is resolved only when it is asked for, so what can't be known without AWS is an error only
-where it is needed. Every error is a ValueError that starts with the value's place, such as
-`Resources.Orders.Properties.QueueName`."""
+"""Evaluates the values of a CloudFormation template. A value is resolved only when it is asked for, so a value that
+only AWS knows is an error only where it is needed. Every error is a ValueError that starts with the value's place, such
+as `Resources.Orders.Properties.QueueName`."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ FUNCTIONS = ("AWS::Lambda::Function", SAM_FUNCTION)
 _NAMES = {QUEUE: "QueueName", TOPIC: "TopicName"} | dict.fromkeys(FUNCTIONS, "FunctionName")
 _QUEUE_NAME_MAX = 80
 _HASH_LENGTH = 8
-"""The CDK ends a logical id with a hash, which keeps a shortened one distinct."""
+"""The length of the hash with which the CDK ends a logical id. A shortened id keeps it, and so stays distinct."""
 
 
 class Unresolved(ValueError):
-    """Raised when the template is right, but does not hold some values. `missing` has a place for each that the user
-    can give, by its name; `reasons` tell of the others."""
+    """Raised when the template is valid, but some values can't be known from it. `missing` maps the name of each value
+    that the user can supply to its place in the template. `reasons` explain the other values."""
 
     def __init__(self, *reasons: str, missing: Mapping[str, str] | None = None) -> None:
         self.reasons, self.missing = reasons, missing or {}
@@ -172,6 +172,7 @@ class Value:
         return int(text)
 
     def switch(self, *, default: bool = False) -> bool:
+        """Resolves the value to true or false."""
         if (text := self.text(str(default))).lower() not in ("true", "false"):
             raise self.refuse(f"must be true or false, not {text!r}")
         return text.lower() == "true"
@@ -185,9 +186,11 @@ class Value:
         return isinstance(self.written, syntax.Repeated) or re.search(pattern, str(self.written)) is not None
 
     def spend(self, amount: int) -> None:
+        """Charges work to the template's budget, which raises ValueError once it is used up."""
         self.template.budget.spend(amount, self.place)
 
     def refuse(self, reason: str, kind: type[ValueError] = ValueError) -> ValueError:
+        """Returns an error that names this value's place, for the caller to raise."""
         return kind(f"{self.place or 'the file'}: {reason}")
 
     def _choose_mapping(self) -> Value:
@@ -206,7 +209,7 @@ class Value:
 @dataclass(frozen=True, slots=True)
 class Resource:
     """Describes one resource of a template, such as a queue or a function. `definition` has the condition and the
-    metadata; for a resource that SAM implies, it is that of its owner, and `conditions` are further ones, which resolve
+    metadata. A resource that SAM implies has its owner's definition. `conditions` are further conditions, which resolve
     to true or false."""
 
     id: str
@@ -233,15 +236,15 @@ class Resource:
 
 
 class Template:
-    """Parses a template, and evaluates its parameters, conditions and intrinsic functions for a stack. A given value
-    also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`, `AWS::StackName`, `import:NAME` or
+    """Parses a template, and evaluates its parameters, conditions and intrinsic functions for a stack. A parameter of
+    the stack can also supply a value that only AWS knows: `Bucket`, `Bucket.Arn`, `AWS::StackName`, `import:NAME` or
     `resolve:ssm:NAME`."""
 
     def __init__(self, text: str, stack: Stack) -> None:
         self.stack = stack
         self.budget = Budget(len(text) + sum(map(len, stack.parameters.values())))
         self.results: dict[tuple[int, str], tuple[Value, Value | Unresolved]] = {}
-        """Each call of a function, by its identity and place, and what it gave."""
+        """The cached result of each call of an intrinsic function, by the call's identity and place."""
         content, self.repeated = syntax.parse(text, self.budget)
         self.root = Value(self, content, "")
         self.resources: dict[str, Resource] = {}
@@ -292,7 +295,8 @@ class Template:
         return f"arn:aws:{service}:{self.stack.region}:{self.stack.account}:{name}"
 
     def get_given(self, name: str, user: Value, kind: type[Unresolved] = Unresolved) -> str:
-        """Returns a value that only the user can supply."""
+        """Returns a value that must be among the stack's parameters. `user` is the part of the template that needs
+        it."""
         if name not in self.stack.parameters:
             raise kind(missing={name: user.place})
         user.spend(len(self.stack.parameters[name]))
