@@ -1,4 +1,5 @@
-"""The released names of `cqs.client` and `cqs.commands.endpoint`."""
+"""Keeps the names that an earlier release had in this module importable. New code uses `cqs.client` and
+`cqs.commands.endpoint`."""
 
 from cqs import client
 from cqs.client import CallFailed, Keys

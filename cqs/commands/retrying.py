@@ -54,6 +54,6 @@ class RetryingClient(Client):
 
 def _is_not_implemented(action: str, error: CallFailed) -> bool:
     """Returns whether the error means that the server lacks the action. moto answers an action that it lacks with a
-    bare 500. Those of CQS have a code."""
+    bare 500. A 500 from CQS has an error code."""
     is_bare = error.status == HTTPStatus.INTERNAL_SERVER_ERROR and not error.code
     return error.status == HTTPStatus.NOT_IMPLEMENTED or (is_bare and action == "ExportMessages")

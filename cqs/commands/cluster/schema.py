@@ -15,7 +15,8 @@ from cqs.util.net import parse_hosts
 
 _HERE = ("127.0.0.1",)
 _GRACE_S = click.IntRange(3 * 3_600, 10 * 86_400)
-"""Less would cut hints short. More would promise too much: deleted queues and access keys return after ten days."""
+"""The allowed range of Cassandra's gc_grace. A shorter time would cut hinted handoff short. A longer one would promise
+too much: a replica that is away for over ten days brings back deleted queues and access keys anyway."""
 
 
 @click.group()

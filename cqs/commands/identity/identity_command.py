@@ -1,4 +1,5 @@
-"""Shared by `cqs user` and `cqs key`. `cqs.commands.identity.target` chooses where they act.
+"""The options, output and password prompt that the subcommands of `cqs user` and `cqs key` share. Each acts on a
+target, which is a running server or its store.
 
 Exit codes: 0 success, 1 refused, 2 wrong usage or setting, 3 no such user or key.
 """
@@ -60,7 +61,7 @@ def _cell(value: object) -> object:
 
 
 def moment(at_ms: int) -> str:
-    """Formats a time as iSO 8601 to the second, in UTC."""
+    """Formats a time as ISO 8601 to the second, in UTC."""
     return datetime.fromtimestamp(at_ms / 1_000, UTC).isoformat(timespec="seconds")
 
 

@@ -1,4 +1,5 @@
-"""Where `cqs user` and `cqs key` act: the first of these.
+"""Chooses where `cqs user` and `cqs key` act: on a running server, or directly in its store. The first row that applies
+wins:
 
     --endpoint                                  that server, with an administrator's access key
     data that the settings name, or that is     the store; or the server that holds it (`cqs.runtime.admin_socket`)
@@ -49,7 +50,8 @@ class Target(Protocol):
     """Performs actions on users and keys, through a server or directly in its store."""
 
     def __call__(self, request: Shape, result: type[T]) -> T:
-        """Performs the action whose input this is. Raises NoSuchIdentity, or another CqsError that says why not."""
+        """Performs the action that this request belongs to. Raises NoSuchIdentity, or another CqsError that says why
+        not."""
 
 
 def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_create: bool) -> Target:

@@ -1,4 +1,4 @@
-"""`cqs change`: changes messages by id, without receiving them."""
+"""`cqs change`: deletes messages by id, or changes when they become visible, without receiving them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`cqs trigger`: queues call functions until SIGTERM or Ctrl-C."""
+"""`cqs trigger`: calls functions with the messages of queues, as AWS Lambda does, until SIGTERM or Ctrl-C."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`cqs tenants`: lists the tenants of a pool or the zones of a tenant, and sets a tenant's limits."""
+"""`cqs tenants`: lists the tenants of a pool or the zones of a tenant, and sets a tenant's limits.
+
+A zone is a message group, and its tenant is the group's id up to the first `/`.
+"""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ from cqs.limits import VISIBILITY_S_MAX
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
 
 OVERTIME_S_MAX = 8
-"""After the grace period: for the last changes of leases, and the stop hooks."""
+"""How long a stopping worker may take beyond its grace period, to report the last outcomes and run the stop hooks."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -129,8 +129,8 @@ def command(
 
 
 class _Worker:
-    """Stops the consumer at a signal, and starts the command anew if it is stuck. As the server's `Shutdown`, but not
-    through the event loop, which a handler may be blocking."""
+    """Stops the consumer at a signal, and starts the command anew if it is stuck. Signals are handled outside the event
+    loop, which a handler may be blocking."""
 
     def __init__(self, consumer: Consumer, grace_s: int, directory: str) -> None:
         self._consumer = consumer

@@ -1,4 +1,4 @@
-"""Warns of a Deny that can never match, for the commands that set a queue's attributes."""
+"""Warns if a queue's policy has a Deny statement that can never match. The commands that set attributes use this."""
 
 from __future__ import annotations
 

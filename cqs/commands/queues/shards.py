@@ -1,4 +1,5 @@
-"""`cqs shards`: shows a queue's shards, its most productive producers and the autoscaler's decisions."""
+"""`cqs shards`: shows a queue's shards, its busiest senders, and the autoscaler's decisions. A shard is a part of a
+queue that can have its own Redis server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`cqs backup`: writes a verified copy of an embedded server's store."""
+"""`cqs backup`: writes a verified copy of the SQLite store of a single ("embedded") server.
+
+Data keys encrypt the messages. They are in the backup, encrypted by the master key, which is kept elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -111,8 +114,8 @@ def _check_keys(contents: BackupContents, master: Cipher, *, is_allowed: bool) -
 
 
 def check_damage(contents: BackupContents, master: Cipher, *, is_allowed: bool) -> None:
-    """Raises CqsError for a damaged backup. With `is_allowed`, it does so only if a data key would be lost with the
-    backup that is replaced."""
+    """Raises CqsError for a damaged backup. With `is_allowed`, it does so only if replacing the previous backup would
+    lose a data key."""
     if contents.fault and not is_allowed:
         raise CqsError(f"{contents.fault}. Nothing was replaced; --allow-damaged goes on with what can be read.")
     if contents.fault:

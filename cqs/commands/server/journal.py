@@ -196,7 +196,7 @@ def _find_ends(found: list[JournalFile], read: int) -> dict[Path, int | None]:
 
 
 def _followed(folder: Path, ends: dict[Path, int | None]) -> Iterator[str]:
-    """Yields events as they are written to any file of the folder, by any worker, behind these ends."""
+    """Yields events as they are written to any file of the folder, by any worker, starting at the offsets in `ends`."""
     while True:
         for file in find_files(folder):
             name = _name_of(file)

@@ -1,4 +1,4 @@
-"""`cqs restore`: makes a backup the store of an embedded server."""
+"""`cqs restore`: installs a backup as the SQLite store of a single ("embedded") server."""
 
 from __future__ import annotations
 

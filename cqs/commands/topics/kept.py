@@ -1,4 +1,8 @@
-"""`cqs topic kept`, `redrive` and `purge`: the copies that a subscribed queue or webhook has refused."""
+"""`cqs topic kept`, `redrive` and `purge`: show, resend and delete kept copies.
+
+Each subscription gets a copy of a published message. A kept copy is one that the queue or webhook has refused, and that
+the server holds so that it can be sent again.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What a SUBSCRIBER of `cqs topic` stands for: a queue, a webhook, an e-mail address, or a subscription's ARN.
-Functions raise CallFailed, and no error has a password."""
+"""Finds the subscription that the argument SUBSCRIBER of `cqs topic` names. It may be a queue, a webhook, an e-mail
+address, or a subscription's ARN. Functions raise CallFailed, and no error shows a password."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ def infer_protocol(client: Client, subscriber: str) -> str:
 
 
 def find_subscription(client: Client, topic: str, subscriber: str, *, may_ask: bool = False) -> str:
-    """Returns the ARN of its subscription. A queue of another account than the topic's is given by its URL or ARN. Only
-    Subscribe tells the ARN of a pending one, and that asks its receiver again: so it takes `may_ask`."""
+    """Returns the ARN of the subscriber's subscription. A queue of another account than the topic's is given by its URL
+    or ARN. Only Subscribe tells the ARN of a pending subscription. That asks the receiver to confirm again, so it is
+    done only with `may_ask`."""
     arn = find_topic(client, topic)
     if subscriber.startswith(f"{arn}:"):
         return subscriber

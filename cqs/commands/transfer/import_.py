@@ -83,7 +83,7 @@ def _is_regular(file: IO[bytes]) -> bool:
 
 
 def _verify(file: IO[bytes], name: str, show: Notify) -> None:
-    """Reads the file to its end, and goes back."""
+    """Checks the whole file, and then seeks back to where it began. Raises CqsError."""
     start = file.tell()
     try:
         for number, _ in check_lines(decode_lines(read_lines(file, name))):

@@ -1,4 +1,5 @@
-"""Finds policies that let some callers in on AWS and none here, such as one that demands a VPC endpoint."""
+"""Warns of imported policies that would lock every caller out of a queue or topic. For example, a policy that demands a
+VPC endpoint admits some callers on AWS, but none on CQS."""
 
 from __future__ import annotations
 
@@ -11,11 +12,11 @@ from cqs.transfer.export_format import QueueLine, TopicLine
 _QUEUE_ACTIONS = ("SendMessage", "ReceiveMessage", "DeleteMessage", "SetQueueAttributes")
 _TOPIC_ACTIONS = ("Publish", "Subscribe", "SetTopicAttributes")
 _DIFFERING_KEYS = KEYS.keys() - {"aws:securetransport", "aws:viaawsservice", "aws:principalisawsservice"}
-"""Those by which one client of an endpoint can differ from another."""
+"""The condition keys whose values can differ between two clients of one endpoint."""
 
 
 def warn_of_lockout(line: QueueLine | TopicLine, endpoint: str, warn: Notify) -> None:
-    """Warns if its policy denies a basic action to every client of the endpoint."""
+    """Warns if the policy of this queue or topic denies a basic action to every client of the endpoint."""
     policy = read_stored(line.attributes.get("Policy", ""))
     if policy is None or line.arn.count(":") < 5:
         return

@@ -1,4 +1,5 @@
-"""Tells by the server's own rules, and without calling it, which definitions it would refuse to create."""
+"""Tells `cqs migrate` which queues, topics and subscriptions CQS would refuse to create. It runs the server's
+validation code locally, and calls no server."""
 
 from __future__ import annotations
 

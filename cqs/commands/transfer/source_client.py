@@ -18,7 +18,7 @@ from cqs.util.extras import format_install_command
 
 _AMAZON = re.compile(r"https://sqs(?:-fips)?\.([a-z0-9-]+)\.(?:[a-z.]*amazonaws\.com|api\.aws)\b")
 _ANY_KEYS = Keys("none", "none")
-"""For a local server, if there are no keys: moto tells the service by the signature."""
+"""Dummy keys for a local server, if the user has none. moto needs a signature to tell which service is called."""
 
 
 class _RenewingClient(RetryingClient):
