@@ -1,4 +1,9 @@
-"""The batch audit of a `journal_url`: waits for the uploads, and reads the hours that can matter."""
+"""Runs the batch audit on an archive: the bucket or directory (`journal_url`) to which servers upload their
+journals.
+
+If the audit has a window, which is the period to judge, it waits for the uploads of that period, and reads only the
+hours that can affect the result.
+"""
 
 from __future__ import annotations
 

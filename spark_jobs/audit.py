@@ -1,5 +1,8 @@
 """Audits a journal: computes all figures, per queue, tenant and run, and the verdict.
 
+A finding is one thing that a check has found about a message, such as its loss. A run is one play of a test load, and a
+span is one interval of the report's plots.
+
     journal ─► events ─┬─► messages, findings ─┬─► verdicts   one row per queue and window
     store ─────────────┘                       └─► figures    one row per queue, tenant, run and span
 
@@ -66,17 +69,18 @@ class Rules:
     skew_ms: int = 0
     """How far the clocks of nodes and caches may differ."""
     dropped_ms: int | None = None
-    """The store may have dropped by itself what was sent before this; 0 = it drops nothing, None = unknown."""
+    """The store may by itself have dropped messages that were sent before this time. It is 0 if the store drops
+    nothing, and None if that is unknown."""
     bucket_ms: int = HOUR_MS
-    """Latencies are reported for spans of this length; 0 = as fits the period."""
+    """The length of the spans for which latencies are reported. With 0, the audit chooses one to fit the period."""
     window: Window | None = None
-    """The period that is judged; None: everything."""
+    """The period that is judged, or None for the whole journal."""
     queue_prefix: str = ""
     """If given, only the queues whose names begin with it are judged, and no topics."""
     names: Mapping[str, str] = field(default_factory=dict)
-    """The names that the results give to these queues and topics."""
+    """Maps the names of queues and topics in the journal to their names in the results."""
     is_excerpt: bool = False
-    """The folders lack the files from before the window's reach."""
+    """Whether the files from before `window.reach` were left out."""
     gone_before_ms: int = 0
     """The messages that were sent before this had left the store when the window began."""
 
@@ -98,10 +102,11 @@ class Audit:
     unread: int = 0
     """How many files were not read, since they lie too far from the window."""
     publishes: Publishes | None = None
-    """None: the journal has none."""
+    """The counts of publishes to topics, or None if the journal has none."""
     statement: Statement | None = None
+    """Says until when every message is accounted for. An audit of what clients saw has no statement."""
     tallies: Sequence[Tally] = ()
-    """Only the journal's view has these two."""
+    """The counts of findings by status, kind and cause. They are empty in an audit of what clients saw."""
 
     def as_dict(self) -> dict[str, Any]:
         """Returns the result as plain values that JSON can encode."""
@@ -151,7 +156,8 @@ def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
 
 
 def _cover_running_servers(journal: Journal, folders: Sequence[str], rules: Rules) -> Coverage | None:
-    """Returns what a stream would make of these files, if no window is named and their servers seem to be running."""
+    """Returns how far the journal is complete, if its servers seem to be running and the rules name neither a window
+    nor drained queues. Otherwise it returns None."""
     delays = Delays(ARCHIVE_DELAY_MS if any(map(is_archive, folders)) else DELAY_MS, rules.skew_ms)
     live = advance(Coverage(), journal.summaries, delays, now_ms(), lambda _: [])
     is_live = live.is_running and now_ms() < live.latest_ms + DELAY_MS
@@ -311,8 +317,8 @@ def _conclude(
 
 
 def _count_orders(messages: DataFrame, judged: Judged, span_ms: int) -> DataFrame:
-    """Measures the order of each shard, and of each tenant and run in it. If no queue has several, that is the
-    shard's."""
+    """Measures the order of each shard, and of each tenant and run in it. If no queue has several, the shard's order
+    serves for them too."""
     scopes = (
         "(true AS of_queues, NOT has_tenants AS of_tenants, NOT has_runs AS of_runs, '' AS label)",
         "(false AS of_queues, true AS of_tenants, false AS of_runs, if(has_tenants, 't' || tenant, NULL) AS label)",

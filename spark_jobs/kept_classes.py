@@ -60,7 +60,7 @@ def keep() -> None:
 
 
 def place(written_to: Path) -> None:
-    """Puts what a JVM wrote in its place. Atomic. Raises JobError."""
+    """Moves the archive that a JVM has written to ARCHIVE, atomically. Raises JobError."""
     try:
         written_to.rename(ARCHIVE)
     except FileNotFoundError:

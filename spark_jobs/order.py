@@ -1,4 +1,5 @@
-"""The released functions that measure order, on top of `spark_jobs.checks.order`."""
+"""Measures how far messages were received out of order, with the functions that earlier releases offered. They are
+built on `spark_jobs.checks.order`. A message's place is its position among the sends, or among the receives."""
 
 from __future__ import annotations
 
@@ -22,8 +23,8 @@ def places_of(
 
 
 def order_of(places: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
-    """Measures the order of each group: `messages`, `longest` (L), `out_of_order` (a rate), `displacement` (in
-    places)."""
+    """Measures the order of each group: `messages`, `longest` (the length of the longest subsequence that is in order),
+    `out_of_order` (a rate), `displacement` (in places)."""
     counts = count_order(places.repartition(*by).sortWithinPartitions(*by, "received"), by)
     rates = "(placed - in_order) / placed AS out_of_order", "displaced / placed AS displacement"
     return counts.selectExpr(*by, "placed AS messages", "in_order AS longest", *rates)

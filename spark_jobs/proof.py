@@ -93,7 +93,7 @@ SMALL_MAX = 200_000
 MARGIN_MS = 2_000
 """How late a running server may log an event. It is short, because every call has ended by then."""
 NO_SPECULATION = {"spark.speculation": "false"}
-"""A second copy of a task would fail the run, as it may not send again."""
+"""Turns off Spark's speculative execution. A second copy of a task may not send again, and so would fail the run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class Run:
     """How many messages the workload had before --messages cut it; 0 = it was not cut."""
     began_ms: int
     notes: list[str] = field(default_factory=list)
-    """What the target can't do of a workload."""
+    """Sentences about the parts of the workload that the server under test does not support."""
     failures: list[str] = field(default_factory=list)
     """What went wrong after the load had begun. The report is written all the same."""
 
@@ -338,8 +338,8 @@ def _read_recording(spark: SparkSession, run: Run) -> Iterator[Recording]:
 
 @contextmanager
 def _use_servers(run: Run, recording: Recording | None) -> Iterator[Target]:
-    """Yields the running servers that the options name, and removes the run's queues at the end. Before the audit, that
-    would end the messages that are lost."""
+    """Yields the running servers that the options name, and removes the run's queues at the end. Removing them before
+    the audit would hide their lost messages."""
     try:
         yield Target(tuple(run.options.endpoint), tuple(run.options.journal or ()))
     finally:

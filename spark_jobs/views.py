@@ -19,13 +19,13 @@ class Load:
     """Describes what was played, and what the clients achieved."""
 
     workload: Workload | None
-    """As it was played; None for a recorded journal."""
+    """The workload as it was played, or None if a recorded journal was played."""
     uncut: int
     """How many messages the workload had before --messages cut it; 0 = it was not cut."""
     endpoints: Sequence[str]
     sent: int
     sending_s: float
-    """From the first acknowledged send to the last."""
+    """The time from the first acknowledged send to the last."""
     received: int
     """Deliveries, duplicates included."""
     receiving_s: float

@@ -1,4 +1,5 @@
-"""Workloads to run against a server, from a TOML file or a published table. For one from a journal, see
+"""Defines the synthetic workloads that a replay plays against a server. A workload comes from a TOML file like the one
+below, or from one of the papers that CQS builds on: CQS, BDQS, EQS, ZDMQ and QuiCK. For recorded traffic, see
 `spark_jobs.replay.recording`.
 
     name = "nightly"
@@ -57,12 +58,13 @@ CQS_PAPER = {
 CQS_GOALS = tuple(CQS_PAPER)
 """Messages per second and queue in the CQS paper's table."""
 CQS_TABLE = "cqs-table"
-"""The name of all its rows, one after another."""
+"""The name of the workload that plays all rows of that table, one after another."""
 BDQS_FAILURES = (0.0001, 0.001, 0.01, 0.1)
 ZDMQ_THREADS = (1, 2, 4, 8, 16, 32, 64, 96)
 ZDMQ_BYTES = (1_000, 10_000, 100_000, 1_000_000)
 QUICK_ALPHA = math.log(5, 4)
-"""Of the Pareto distribution of QuiCK's tenants' send rates: four of five messages come from one tenant in five."""
+"""The shape of the Pareto distribution of QuiCK's tenants' send rates: four of five messages come from one tenant in
+five."""
 EQS_MINUTES = 45
 """How long each producer sends."""
 
@@ -75,11 +77,11 @@ class Workload:
     name: str
     queues: int = 1
     senders: int = 1
-    """Per queue."""
+    """The number of senders for each queue."""
     receivers: int = 1
-    """Per queue."""
+    """The number of receivers for each queue."""
     messages: int = 100
-    """Per sender."""
+    """The number of messages that each sender sends."""
     send_rate: float = 0.0
     """Messages per second and queue, shared by its senders; 0 = as fast as possible."""
     bytes: int = 1_000
@@ -100,9 +102,9 @@ class Workload:
     sending_ms: int = 0
     """How long sending takes; 0 = as the rates determine."""
     quit_probability: float = 0.0
-    """That a receiver stops before it deletes, and starts again."""
+    """The probability that a receiver stops before it deletes, and starts again."""
     drop_probability: float = 0.0
-    """That a call loses its request or its answer, half and half; the client retries."""
+    """The probability that a call loses its request or its answer, half and half; the client retries."""
     listeners: int = 0
     """If set, each of `queues` is a topic with so many subscribed queues, and each of these has `receivers`."""
     is_pool: bool = False
@@ -230,7 +232,7 @@ def zdmq(threads: int, size: int) -> Workload:
 
 
 def quick() -> Workload:
-    """Returns quiCK's skewed load on pools: a Pareto distribution of the tenants' send rates."""
+    """Returns QuiCK's skewed load on pools: a Pareto distribution of the tenants' send rates."""
     return Workload(
         "quick", queues=4, senders=4, receivers=4, messages=6_250, tenants=1_000, send_rate=250, is_pool=True
     )

@@ -1,6 +1,7 @@
-"""The accounts of an audit: counts by window and by cause, and the published tables of messages and findings.
+"""Does an audit's bookkeeping: counts messages by window and findings by cause, and selects the rows of the published
+tables. A message's window is the minute in which it was sent. A finding is one thing that a check has found about it.
 
-All counts can be added and subtracted, so the stream corrects them by what a batch has changed.
+All counts can be added and subtracted, so the streaming audit corrects them by what a batch has changed.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ COUNTS = Counts.__struct_fields__
 WINDOW = [*QUEUE, "window_ms"]
 WINDOWS = ", ".join(["account string, queue string", *(f"{name} long" for name in ("uid", "window_ms", *COUNTS))])
 IS_NOTABLE = f"status NOT IN ('{Status.OPEN}', '{Status.ALLOWED}')"
+"""The SQL condition that a finding is a violation, may be one, or is explained by a fault."""
 EXAMPLES_A_STATUS = 250
 _WINDOW_START = f"{timestamp_of('window_ms')} AS window_start"
 
@@ -34,7 +36,7 @@ class Period:
     until_ms: int
     """Every message is accounted for until this time."""
     is_final: bool
-    """Nothing more is to come for the window in which it ends."""
+    """Whether no more events are expected for the period's last window."""
     gaps: Sequence[Doubt]
 
     def judge(self, from_ms: int, wrong: int, undecided: int, length_ms: int = WINDOW_MS) -> WindowVerdict:

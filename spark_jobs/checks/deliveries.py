@@ -1,4 +1,5 @@
-"""Deliveries after a message's first: how many there are, their reasons, and which of them break a rule.
+"""Checks the repeated deliveries of a message: counts them, finds the reason for each, and reports those that break a
+rule.
 
     duplicate           any such delivery. λ = Mdup / M (BDQS, section V.A) counts them all, as receivers see them
     hidden too short    an earlier receive or a visibility change still hid the message

@@ -1,6 +1,7 @@
-"""What is known besides the events of a message, and the status that this gives a finding.
+"""Decides whether a finding, such as a message that seems lost, is a violation. The evidence for that is everything
+known besides the message's own events: above all the servers' faults, and the gaps, in which the journal lacks events.
 
-A finding depends on the journal from one time until another, and only what is missing in between can excuse it:
+A finding rests on the events of some period, and only a gap in that period can excuse it:
 
     ── a sent ── a is gone ── b sent ──┬─── gap ───┬── c sent ── b and c are gone ──►     a, c: lost    b: undecided
 """
@@ -19,7 +20,7 @@ from spark_jobs.journal.integrity import CHANGED, NEVER_MS, FileSummary, Gap, Ga
 from spark_jobs.journal.pruning import RETENTION_MS
 
 LOGGED_LATE_MS = 10_000
-"""An end is logged at most so long after its message has left the store."""
+"""The longest time between a message leaving the store and its delete, move or expiry being logged."""
 ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 """Every store keeps messages at least this long, whatever the clocks of its nodes say."""
 CLOCKS, MISSING_NODE = "a difference between clocks", "the absence of a node's journal"
@@ -62,20 +63,20 @@ class Evidence:
     began_ms: int = 0
     """When the journal began."""
     forgotten_ms: int = -1
-    """The stream may no longer have the earlier steps of a message that was sent until this time."""
+    """The streaming audit may no longer have the earlier events of messages that were sent until this time."""
     dropped_ms: int = 0
     """The store may have dropped by itself what was sent before this."""
     settled_ms: int = NEVER_MS
     """Files that are still to come may explain what was found after this."""
     recorded_ms: int = NEVER_MS
-    """The servers' records of the oldest message count until this time."""
+    """Servers record the time of each queue's oldest stored message. Only records made until this time count."""
     read_ms: int = NEVER_MS
     """When the store was read, or the queues were drained."""
     skew_ms: int = 0
     has_store: bool = False
     is_drained: bool = False
     is_live: bool = False
-    """The servers may go on, and so may show what becomes of an open message."""
+    """Whether the servers may still be running, and so may yet show what becomes of a message that has not ended."""
     window: Window | None = None
     doubts: Sequence[Doubt] = ()
     faults: Sequence[Fault] = ()

@@ -1,7 +1,7 @@
-"""How long the tenants of a pool waited, and how fairly they were served.
+"""Measures how fairly a pool, which is a queue whose tenants take turns, has served those tenants.
 
 Waiting times do not show fairness: a tenant that sends 100,000 messages waits behind its own. So each tenant is
-compared with round robin, by counting first deliveries. A tenant's turn begins when it has a vested message and its
+compared with round robin, by counting first deliveries. A tenant's turn begins when it has a ready message and its
 previous turn is over, and ends with its next delivery:
 
     deliveries   A  A  A  A  A  B  A
@@ -11,7 +11,7 @@ previous turn is over, and ends with its next delivery:
     fairness = (Σ share)² / (n Σ share²) Jain's index over n tenants: 1 if all are equal, 1/n if one is served alone
 
 Other deliveries in the first and the last millisecond of a turn are not counted. The journal knows no weights, limits
-or pauses, so a tenant that they hold back has a smaller share. A tenant without any delivery has none.
+or pauses, so a tenant that they hold back has a smaller share. A tenant without any delivery has no share.
 """
 
 from __future__ import annotations

@@ -5,12 +5,12 @@
     one consumer    nothing is delivered while another call holds a message of the group. As on Amazon SQS, a message
                     whose own lease has ended may come again while later ones are still held
 
-Unfinished: sent, and not yet deleted (as far as is known), moved or expired. With differing clocks, a finish counts
-from `skew_ms` before its logged time, so on the timeline it may precede the delivery that it really followed by up to
-twice that. A delete counts from when it began, because it is logged after the cache has answered: the next message may
-be taken before that. A receive that finds the first message dead or expired delivers the next one, and the move or
-expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message was
-visible. The state is the unfinished messages of one group, about 200 bytes per message.
+A message is unfinished from its send until it is deleted (as far as is known), moved or expired. With differing clocks,
+a finish counts from `skew_ms` before its logged time, so on the timeline it may precede the delivery that it really
+followed by up to twice that. A delete counts from when it began, because it is logged after the cache has answered: the
+next message may be taken before that. A receive that finds the first message dead or expired delivers the next one, and
+the move or expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message
+was visible. The state is the unfinished messages of one group, about 200 bytes per message.
 
 Each finding is about two messages, so the stream can check any part of a group that has both.
 """

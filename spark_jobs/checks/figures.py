@@ -1,5 +1,5 @@
-"""Figures by queue, tenant, run and time. Messages, redeliveries, findings and orders are each reduced to counts that
-can be added up, and one aggregation derives every table from these:
+"""Computes the audit's figures by queue, tenant, test run and time. Messages, redeliveries, findings and measurements
+of order are each reduced to counts that can be added up. One aggregation derives every table from those counts:
 
     messages, redeliveries, findings, orders ─► counts ─► grouping sets ─► figures, each row with its `grouping`
 
@@ -25,9 +25,9 @@ HOUR_MS = 3_600_000
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "p95": 0.95, "p99": 0.99, "p999": 0.999}
 IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
 IS_RECEIVED = "is_known AND deliveries > 0"
-"""Whether a message has a latency."""
+"""The SQL condition that a message was both sent and delivered, and so has a latency."""
 WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"
-"""The latency of messages that have one."""
+"""The SQL for the latency of a delivered message."""
 FATES = {
     "acknowledged": "count_if(is_known)",
     "received": f"count_if({IS_RECEIVED})",
@@ -37,9 +37,9 @@ FATES = {
     "held": "count_if(deliveries > 0 AND fate = '' AND NOT is_passed)",
     "holes": "count_if(is_heard AND (NOT is_known OR fate = ''))",
 }
-"""What became of the messages."""
+"""The SQL aggregates that count what became of the messages, by column name."""
 KINDS = {kind.value.replace(" ", "_"): kind for kind in Kind if kind is not Kind.DUPLICATE}
-"""The findings, by the name of their count."""
+"""The kinds of findings, by the name of the column that counts them."""
 
 
 class Grouping(NamedTuple):

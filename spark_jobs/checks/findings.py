@@ -1,5 +1,6 @@
-"""Findings and totals. A finding is one row about one message, in the same form for every check, so that counts,
-verdict and drill-down all use one table."""
+"""Defines the audit's findings and totals. A finding is one thing that a check has found about one message, which it
+names by its address, the message's time-ordered id. All checks write findings in the same form, so that counts, verdict
+and drill-down use one table. A message has ended if it was deleted, moved, expired or purged."""
 
 from __future__ import annotations
 
@@ -68,6 +69,7 @@ class Finding(NamedTuple):
     message_id: str
     """The id that its sender got, which differs from the address after a move."""
     window_ms: int
+    """The start of the minute in which the message was sent."""
     found_ms: int
     """The time of the event that shows it."""
     status: Status
@@ -82,9 +84,9 @@ FINDINGS = to_arrow(Finding)
 COLUMNS = FINDINGS.names[: FINDINGS.names.index("message_id")]
 """The columns that the clients' findings have too."""
 LOSSES = (Kind.LOST, Kind.NOT_RECEIVED, Kind.CORRUPTED)
-"""A message is lost if such a finding is a violation."""
+"""The kinds of findings that make a message count as lost, if their status is a violation."""
 EXAMPLES_MAX = 20
-"""Of each kind."""
+"""How many findings of each kind are kept as examples."""
 
 
 class Tally(msgspec.Struct, frozen=True):
@@ -140,8 +142,8 @@ class Totals:
     skew_ms: int = 0
     """A lower bound of the clock difference, if it exceeds what was allowed for."""
     signs: Mapping[str, int] | None = None
-    """Signs that a journal is missing (`spark_jobs.checks.missing_nodes`); None = all journals were given, or there is
-    nothing to explain."""
+    """Signs that a journal is missing (`spark_jobs.checks.missing_nodes`). It is None if all journals were given, or if
+    there is nothing to explain."""
 
     def of(self, kind: Kind) -> int:
         """Returns the number of findings of this kind."""

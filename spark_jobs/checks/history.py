@@ -1,8 +1,9 @@
-"""The history of one message: its steps in order of time, and the row that sums them up.
+"""Builds the history of one message: puts its steps, which are its events from the journal, in order of time, and sums
+them up in one row.
 
-A message is identified by its address, which never changes; a move to another queue ends one message and begins
-another. A receive whose message was given back does not count, and a repeat with the same attempt id (the same receive
-number) is the same delivery.
+A message is identified by its address, a time-ordered id that never changes. A move to another queue ends one message
+and begins another. A receive whose message was given back does not count, and a repeat with the same attempt id (the
+same receive number) is the same delivery.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """Its send or arrival is in the journal."""
     is_arrival: bool = False
     md5: str | None = None
-    """As it was sent. Like the later checksums, it is given only if one of them differs."""
+    """The checksum of the body as it was sent. The checksum fields are set only if one of them differs."""
     sent_ms: int | None = None
     visible_ms: int | None = None
     deliveries: int = 0
@@ -82,32 +83,34 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     shard: int = 0
     pops: int = 0
     fate: str = ""
-    """What ended it; "" = nothing yet."""
+    """What ended the message, such as "deleted" or "expired", or "" if nothing has yet."""
     ended_ms: int | None = None
     may_have_ended: str = ""
-    """How one without a fate may have ended; "" = in no way."""
+    """Why a message without a fate may have ended unrecorded, or "" if it can't have."""
     message_id: str = ""
     state: str = ""
-    """ended, open, lost or undecided; "" without a known send."""
+    """One of ended, open, lost and undecided, or "" without a known send."""
     window_ms: int = 0
     last_ms: int = 0
     last_received_ms: int | None = None
     stepped_ms: int | None = None
-    """How much earlier than a delivery its end is, although the same server logged it later."""
+    """How far a server's clock seems to have stepped back: it logged the message's end after a delivery, but dated it
+    so much earlier."""
     missing_ms: int | None = None
     """When a record first showed that it had left the store, if it has no end of its own."""
     stored_md5: str | None = None
     is_heard: bool = False
-    """Something is known to have happened to it. Others were only stored, doubted or answered with."""
+    """Whether an event is known to have changed the message. It is not enough that the store holds it, that a write of
+    it had an unknown outcome, or that a response named its id."""
     is_stored: bool = False
     is_missing: bool = False
     """It has no fate, and is not in the store."""
     is_passed: bool = False
-    """It is missing by a server's record of the oldest message."""
+    """Whether the message is missing because a server has recorded that its queue holds only younger ones."""
     is_unanswered: bool = False
     """A pop deleted it, and it reached nobody."""
     is_closed: bool = False
-    """It is settled, and no further step of it is expected."""
+    """Whether the message's history is final, so that no further step is expected."""
     redeliveries: list[Repeat] = []
     findings: list[Finding] = []
     timeline: list[TimelineStep] = []

@@ -1,4 +1,6 @@
-"""The job that the batch audit runs on a whole journal, and the stream on what is new or still open.
+"""The Spark job that judges each message by its steps, which are its events from the journal, grouped by its address
+(its id). The batch audit runs the job on a whole journal. The streaming audit runs it on the new steps and on those of
+messages that are still open.
 
 steps ─┬─► by queue ─► facts ─┐
        └─► by address ────────┴─► messages ─┬─► findings
@@ -44,7 +46,7 @@ class Judged:
     messages: DataFrame
     evidence: Evidence
     features: set[str]
-    """The columns of `queues` that are set for any, such as `has_fifo`."""
+    """The names of the columns of `queues` that are set for at least one queue, such as `has_fifo`."""
     skew_ms: int = 0
     """A lower bound of the difference between clocks, if it exceeds what was allowed for."""
 

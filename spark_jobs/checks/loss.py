@@ -1,16 +1,18 @@
-"""Lost and unexpected messages, and what may explain them.
+"""Finds the messages that were lost or corrupted, or that nobody sent, and what may explain each case.
 
 Loss is ε = Mloss / M (BDQS, section V.A): a message is lost if it was never received, or arrived with a different
 checksum. It is not lost if it expired, was purged, moved, or deleted with its queue; nor if it was sent or became
-visible after the last receive. Waiting differs from lost only if the queues were drained, or if the message is known
-to be missing from the store: by reading that, or because a server has recorded that it holds only younger ones.
+visible after the last receive. Waiting differs from lost only if the queues were drained, or if the message is known to
+be missing from the store: because the audit has read the store, or a server has recorded that the store holds only
+younger messages.
 
 A message may have ended without a record, so that it is neither lost nor proven to have ended:
 
     in doubt        a purge or deletion of its queue had an unknown outcome, and the client got an error
     by age          Cassandra drops what is as old as the longest retention period, also while no server runs
 
-A fault during a pop may cost its message, which is the price of single delivery and no loss:
+A pop is a receive that deletes its message before it answers. A fault during a pop may cost its message, which is the
+price of single delivery and no loss:
 
     unanswered      the journal says that a pop deleted the message and that it reached nobody
     in doubt        it is missing, and a pop's delete of it had an unknown outcome
@@ -46,7 +48,7 @@ IN_A_GAP = "its end may be among events that are missing from the journal"
 
 
 def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
-    """Yields what there is to say of a message that has not ended, or that a pop has cost."""
+    """Yields the findings about a message that has not ended, or that an interrupted pop has deleted."""
     message, gone_ms = history.message, history.message.missing_ms or evidence.read_ms
     since_ms = message.sent_ms or message.first_received_ms
     seen_ms = max(message.sent_ms or 0, message.last_received_ms or 0)
@@ -98,7 +100,8 @@ def find_damage(history: History, evidence: Evidence) -> Iterator[Finding]:
 
 
 def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
-    """Yields a finding for each claim that the message exists which no send supports."""
+    """Yields a finding for each sign of the message, such as a delivery or a stored row, that no recorded send
+    explains."""
     message, answers = history.message, history.select(EventName.DEDUPLICATED)
     is_older, is_forgotten = history.address_ms < evidence.began_ms, history.address_ms <= evidence.forgotten_ms
 

@@ -1,5 +1,8 @@
 """Turns steps into one row per message, with its findings. Runs in the executors.
 
+A step is one event from the journal, and an address is a message's id. A plain message was sent, received once and
+deleted, so no rule needs to look at it.
+
 steps, sorted by address ─┬─► plain messages ──────────────────────┬─► rows
                           └─► the others ─► history ─► the rules ──┘
 """
@@ -60,7 +63,8 @@ def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evide
 def judge_batches(
     batches: Iterable[pa.RecordBatch], queues: Mapping[int, QueueFacts], evidence: Evidence, schema: pa.Schema
 ) -> Iterator[pa.RecordBatch]:
-    """Yields the rows, as MESSAGES or as of `add_steps`, for steps that are sorted by address."""
+    """Yields a row for each message, given steps that are sorted by address. `schema` is MESSAGES, or a result of
+    `add_steps` if the rows are to keep their steps."""
     for steps in _align(batches):
         ends = pc.run_end_encode(steps["address"]).run_ends.to_numpy()
         offsets = np.concatenate([[0], ends])

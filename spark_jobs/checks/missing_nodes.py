@@ -23,10 +23,11 @@ from spark_jobs.common.staging import aggregate, collect_all
 from spark_jobs.journal.tables import event_in
 
 RESTART = 1 << 20
-"""A counter that starts over begins above every number it assigned before: at 2,000,000 for each second since 2020."""
+"""The least jump of a receive counter that starts over. It then begins above every number that it assigned before: at
+2,000,000 for each second since 2020."""
 IS_UNSENT = "is_heard AND NOT is_known"
 IS_UNRECEIVED = "is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_pool AND NOT is_unanswered"
-"""The conditions on messages."""
+"""The SQL conditions that a message shows the sign "unsent" or "unreceived"."""
 
 
 def count_signs(messages: DataFrame, queues: DataFrame, events: DataFrame, window: Window | None) -> dict[str, int]:

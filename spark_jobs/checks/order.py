@@ -1,10 +1,12 @@
-"""How far receives deviate from the order of sends (BDQS, section V.A), excluding duplicates.
+"""Measures how far the order of first deliveries deviates from the order of sends (BDQS paper, section V.A). M is the
+number of messages, and a message's place is its position in one of the two orders.
 
     out-of-order rate      (M - L) / M, L = length of the longest increasing subsequence       2,1,3,4,5 → 20 %
     average displacement   mean of |received place - correct place|                            2,1,3,4,5 → 0.4
 
-Exact for any M. One task sorts each order, on disk if need be, and streams it through patience sorting. An order splits
-into parts wherever everything before is smaller than everything after, and the longest subsequences of parts add up:
+The figures are exact for any M. One task sorts each order, on disk if need be, and streams it through patience sorting.
+An order splits into parts wherever everything before is smaller than everything after, and the longest subsequences of
+parts add up:
 
     received place   0 1 2 3 4 5 6         correct places before a cut are all smaller: the running maximum
     correct place    1 0│2│5 3 4│6         equals the place
@@ -13,9 +15,9 @@ into parts wherever everything before is smaller than everything after, and the 
 So memory is 4 bytes per pile of one part: 40 MB for ten million messages in the worst case (the message sent first is
 received last), and a few kB for a random order.
 
-The sent place is the order of addresses (in a FIFO queue, of sequence numbers); the received place is the order of
-receive numbers, which come from a counter of the cache and not from a clock. Each shard has an order of its own.
-Messages of pools have no places: their order is that of turns and priorities (`spark_jobs.checks.fairness`).
+The sent place is the order of the messages' time-ordered ids (in a FIFO queue, of sequence numbers); the received place
+is the order of receive numbers, which come from a counter of the cache and not from a clock. Each shard has an order of
+its own. Messages of pools have no places: their order is that of turns and priorities (`spark_jobs.checks.fairness`).
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ ORDER_COUNTS = ("placed", "in_order", "displaced")
 
 def rank_messages(messages: DataFrame, by: Sequence[str], sent: Sequence[str], received: Sequence[str]) -> DataFrame:
     """Adds two places within the group, counted from 0: `sent`, the correct one, and `received`, by which the rows of
-    each group are sorted. The arguments of these names are columns that define a total order."""
+    each group are sorted. The arguments `sent` and `received` each list columns that define a total order."""
     for name, keys in (("sent", sent), ("received", received)):
         place = f"row_number() OVER (PARTITION BY {', '.join(by)} ORDER BY {', '.join(keys)}) - 1L"
         messages = messages.withColumn(name, F.expr(place))

@@ -1,4 +1,5 @@
-"""Sorts out the plain messages, a batch at a time, so that only the others meet the rules one by one.
+"""Finds the plain messages in a batch of events with array operations, so that the audit's slower rules run only on the
+other messages.
 
 A plain message was sent to a standard queue or a pool, received once with the same checksum, and then deleted. It may
 be a topic's copy. No rule finds anything in it.

@@ -1,5 +1,5 @@
-"""Publishes: each copy that a publish was acknowledged for is in its queue. From there on it is a message like any
-other (`spark_jobs.checks.loss`).
+"""Counts the publishes to topics, and what became of their copies. A copy is the message that one subscription gets.
+Each acknowledged copy must be in its queue, where it is audited like any other message (`spark_jobs.checks.loss`).
 
     outcome                       in the queue that the event names
     delivered, dead-lettered, ┬─► sent
@@ -37,7 +37,7 @@ class Publishes:
     """Holds the counts of publishes and their copies over all topics, and the report's rows about them."""
 
     acknowledged: int
-    """Publishes, with the `unmatched` and without the `duplicate` ones."""
+    """The number of publishes, including the `unmatched` ones and excluding the `duplicate` ones."""
     unmatched: int
     duplicate: int
     delivered: int
@@ -45,17 +45,19 @@ class Publishes:
     kept: int = 0
     dropped: int
     queued: int = 0
-    """These five count copies."""
+    """The fields from `delivered` to `queued` count copies, not publishes."""
     retried: int = 0
     """Failed calls to webhooks that were to be repeated."""
     topics: list[dict[str, Any]]
-    """The same by `topic`, largest first."""
+    """The counts above for each `topic`, the largest topic first."""
     drops: list[dict[str, Any]]
-    """`topic`, `endpoint`, `reason`, the number of `copies`, and the first `publish_id`; largest first."""
+    """Rows about dropped copies: `topic`, `endpoint`, `reason`, the number of `copies`, and the first `publish_id`;
+    largest first."""
     not_sent: list[dict[str, Any]]
-    """The first findings of that kind."""
+    """The first findings of copies that were acknowledged but not sent."""
     webhooks: list[dict[str, Any]] = field(default_factory=list)
-    """`topic`, `endpoint`, the outcomes and the last failure's `reason`; most failures first."""
+    """A row for each webhook: `topic`, `endpoint`, the outcomes and the last failure's `reason`; most failures
+    first."""
 
 
 def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_max: int) -> Publishes:

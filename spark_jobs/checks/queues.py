@@ -1,4 +1,8 @@
-"""What the events of a whole queue say about its messages: purges, its deletion, and records of the oldest message."""
+"""Collects the events of a whole queue that decide what became of its messages: its purges, its deletion, and the
+servers' records of its oldest stored message. Such a record shows that every older message has left the store.
+
+A step is one event from the journal, and a queue's generation is the number of its purges.
+"""
 
 from __future__ import annotations
 
@@ -46,8 +50,9 @@ class QueueFacts:
 
 
 def merge_queue_steps(steps: DataFrame, evidence: Evidence) -> DataFrame:
-    """Selects the steps of whole queues, and merges those of a kind that no rule tells apart: the forgotten ones, and
-    settled ones without a gap, a purge or a deletion between them."""
+    """Selects the steps of whole queues, and merges steps of one kind where no rule could tell them apart. It merges
+    those until `evidence.forgotten_ms`, and those until `evidence.recorded_ms` that no gap, purge or deletion
+    separates."""
     boundaries = ", ".join(f"{time_ms}L" for time_ms in evidence.list_boundaries())
     is_record = event_in(EventName.ALIVE)
     ends = f"count_if(NOT {is_record}) OVER (PARTITION BY uid ORDER BY at_ms + if({is_record}, {LOGGED_LATE_MS}, 0))"

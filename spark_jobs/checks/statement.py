@@ -1,4 +1,5 @@
-"""Builds the audit's statement (`cqs.statement`) from its accounts. Runs no Spark job."""
+"""Builds the audit's statement (`cqs.statement`), which says until when every message is accounted for, and gives a
+verdict on each window. A window is the minute in which messages were sent. This module runs no Spark job."""
 
 from __future__ import annotations
 
@@ -34,8 +35,9 @@ class Ledger:
     examples: list[Example] = field(default_factory=list)
 
     def add(self, rows: Mapping[str, list[dict[str, Any]]], latest_ms: int) -> Ledger:
-        """Adds the changes of `windows` and `tallies`, and `examples`, which replace those of the addresses `judged`.
-        What was pending or open is always replaced."""
+        """Returns the ledger with these results added. The rows under `windows` and `tallies` are changes of counts.
+        The rows under `examples` replace the examples of the messages under `judged`. Pending tallies and open examples
+        are always replaced."""
         tallies: dict[tuple[object, ...], Tally] = {}
         settled = [one for one in self.tallies if one.status is not Status.PENDING]
         for one in (*settled, *msgspec.convert(rows["tallies"], list[Tally])):

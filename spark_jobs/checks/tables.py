@@ -1,4 +1,4 @@
-"""The tables of an audit: written whole as Parquet, and their first rows collected for the report."""
+"""Computes an audit's tables of figures, writes them as Parquet, and collects their first rows for the report."""
 
 from __future__ import annotations
 
@@ -65,8 +65,8 @@ class Tables:
         span_ms: int,
         output: str,
     ) -> None:
-        """Computes the figures. `more` are the counts of orders, calls and turns. Those of an order say in which tables
-        they belong: `of_queues`, `of_tenants`, `of_runs`."""
+        """Computes the figures. `more` are further counts: of message order, of receive calls and of tenants' turns.
+        The columns `of_queues`, `of_tenants` and `of_runs` say to which tables a count of order belongs."""
         self._redeliveries, self._found, self._output = redeliveries.where("reason IS NOT NULL"), found, output
         self._lost_kinds = [*lost_kinds, Kind.CORRUPTED]
         counts = union_all(
@@ -103,8 +103,8 @@ class Tables:
 
     def write_groups(self, *, is_loss_known: bool, has_pools: bool = False) -> Rows:
         """Writes the tables by queue, tenant, run and pool, and returns their first rows. Unless the loss is known, its
-        count and rate are null: 0 would claim a proof. Of pools, the rows are the tenants that fared worst; without
-        any, no earlier run's tables remain."""
+        count and rate are null: 0 would claim a proof. For pools, it returns the tenants that fared worst. If there is
+        no pool, it removes an earlier run's tables of pools."""
         shown = {}
         for name, by in GROUPS.items():
             more = ["in_order AS longest", *CALL_COUNTS] if name == "queues" else []

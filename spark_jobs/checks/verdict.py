@@ -1,11 +1,12 @@
-"""The verdict that follows from the findings, and its reasons as sentences. Runs no Spark job.
+"""Decides an audit's verdict from its findings about single messages, and words the reasons. It runs no Spark job.
 
     violated    a finding is a violation (`spark_jobs.checks.evidence`)
     unproven    none is, but one is undecided, or events are missing or sampled
     proven      every acknowledged message has ended or is open, and no guarantee was broken
 
-The crash of a server leaves its own windows unproven. It changes the verdict only by the messages that it has left
-undecided.
+A finding is undecided if something that the journal lacks may explain it. A message is open if it has not ended and
+nothing shows that it is gone. The crash of a server leaves the minutes of the crash unproven. It changes the verdict
+only by the messages that it has left undecided.
 """
 
 from __future__ import annotations
@@ -226,8 +227,9 @@ def decide_verdict(
     unended: Sequence[str] = (),
     publishes: Publishes | None = None,
 ) -> Verdict:
-    """Decides on the tallies of an audit in which so many messages are `lost`. Pending findings of running servers lie
-    after the time for which it holds. `unended` are further doubts, from `describe_unended`."""
+    """Decides the verdict from `tallies`, the counts of findings, and the number of `lost` messages. If the servers are
+    running, pending findings lie after the time that the verdict covers. `unended` are sentences that give further
+    doubts."""
     of = {status: [one for one in tallies if one.status is status] for status in Status}
     gone = [one for one in of[Status.VIOLATION] if one.kind in (Kind.LOST, Kind.NOT_RECEIVED)]
     changed = sum(one.count for one in of[Status.VIOLATION] if one.kind is Kind.CORRUPTED)
@@ -261,8 +263,8 @@ def describe_loss(gone: int, changed: int) -> str:
 
 
 def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) -> Verdict:
-    """Decides the verdict on what clients saw (`spark_jobs.clients`), of which nothing is missing. `early`: the
-    deliveries before the end of a lease, of which those around an outage are no findings."""
+    """Decides the verdict on the clients' observations, which have no gaps. `early` counts the deliveries before the
+    end of a visibility timeout, including those around an outage, which are not findings."""
     waiting = totals.of(Kind.NOT_RECEIVED)
     missing = waiting if is_drained else 0
     wrong = [describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []

@@ -1,4 +1,5 @@
-"""Audits of a time window, also of running servers: which gaps, figures and findings belong to the window.
+"""Decides which figures, findings and gaps in the journal belong to an audit's window. The window is the period that
+`--since` and `--until` select, and lets an audit judge servers that are still running.
 
                  since                      until                the store is read            needed
     ───────────────┼──────────────────────────┼──────────────────────┼──────────┼───────────────┼────►
@@ -6,7 +7,7 @@
 
 A running server has not closed its file. That is no gap if its lines extend to `needed`: everything that it logged
 before its latest line is written, and an idle server logs signs of life. A server that was killed proves nothing
-between its last line and the start of the next incarnation.
+between its last line and its next start.
 
 Events missing within the window are a gap: nothing is proven. Events missing before or after it may explain an apparent
 violation in it, and otherwise do not matter.
@@ -56,7 +57,7 @@ class Window:
     skew_ms: int = 0
     """How far clocks may differ."""
     reach: TimeRange = EVERYTHING
-    """When something may have happened that matters to it."""
+    """The longer period whose events can affect the window's result."""
 
     def classify_gaps(self, integrity: Integrity) -> Integrity:
         """Keeps the gaps that touch the window; separates those before and after it that may explain a finding."""

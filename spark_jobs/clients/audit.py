@@ -1,4 +1,5 @@
-"""Audits the observations of one run with the checks of the journal's audit, and gives a result of the same form.
+"""Audits the observations of one replay, which are its clients' records of their own calls. The result has the same
+form as the audit of a journal, and comes from the same checks.
 
 observations ─► sends, steps ─► lifecycles, transitions, places ─► findings, figures
 """

@@ -25,7 +25,7 @@ _CONDITIONS = {
     "delivered according to the journal, to no client": "delivered > received AND NOT has_unanswered",
 }
 _ON_THE_WAY = (Kind.CORRUPTED, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
-"""What changes no count of sends or deliveries."""
+"""The kinds of findings that change no count of sends or deliveries, and so are compared separately."""
 
 
 def can_compare(journal: Audit) -> bool:
@@ -73,8 +73,8 @@ def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame)
 
 
 def _list_reordered(journal: Audit, clients: Audit, logged: DataFrame, unanswered: DataFrame) -> list[str]:
-    """Returns the queues that only the journal has in order. It measures within shards, and counts a delivery that was
-    lost."""
+    """Returns the queues that only the journal has in order. The journal's audit measures within shards, and counts a
+    delivery that was lost."""
     in_order = {row["queue"] for row in journal.tables["queues"] if row["placed"] and not row["out_of_order"]}
     differing = in_order & {row["queue"] for row in clients.tables["queues"] if row["out_of_order"]}
     if not differing:

@@ -1,4 +1,5 @@
-"""How a server performed, in a recording or under a run's load, and whether it kept up."""
+"""Measures a server's throughput and latency, in recorded traffic or in a replay, and judges whether it kept up. The
+generator is the set of Spark tasks that make the replay's calls."""
 
 from __future__ import annotations
 
@@ -15,7 +16,8 @@ from spark_jobs.clients.tables import DEAD_LETTERED
 from spark_jobs.common.staging import aggregate, collect_all, union_all
 
 LATE_MS, LAG_MS, ERROR_SHARE = 1_000, 250, 0.01
-"""The tolerances of `judge_pace`."""
+"""A run has fallen behind if calls take longer than LATE_MS, the generator is later than LAG_MS, or more than
+ERROR_SHARE of the calls fail."""
 _BACKLOG_STEP_MS = 100
 
 
@@ -53,11 +55,11 @@ class Performance(msgspec.Struct, frozen=True, kw_only=True):
     repeated_sends: int
     publishes: int
     planned_s: float | None = None
-    """From when the first send was due to when the last one was."""
+    """The scheduled time from the first send to the last."""
     late_p99_ms: float | None = None
-    """From when a send was due until it was acknowledged."""
+    """The time from when a send was due until it was acknowledged."""
     lag_p99_ms: float | None = None
-    """How late the generator began the calls of the action for which that was worst."""
+    """How late the generator began its calls, for the action with the worst lag."""
     receive_p99_ms: float | None = None
     """How much longer a receive took than it was willing to wait."""
     counts: dict[str, CallCount] = {}

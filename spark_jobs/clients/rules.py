@@ -1,4 +1,5 @@
-"""The rules for what clients saw, as SQL. Clients know of each call only when it began and ended."""
+"""The SQL rules that find lost, corrupted and wrongly repeated messages in what the clients of a replay saw. A client
+knows when each call began and ended, but not when the server acted."""
 
 from __future__ import annotations
 
@@ -51,6 +52,7 @@ OF_MESSAGES = [
     Rule(Kind.NOT_RECEIVED, f"{IS_WAITING} AND visible_ms <= asked_ms AND NOT may_expire", "sent_ms"),
     Rule(Kind.NOT_DUE, f"{IS_WAITING} AND (visible_ms > asked_ms OR may_expire)", "sent_ms"),
 ]
+"""The rules for a table with one row per message. The other rules apply to rows of deliveries."""
 RESURRECTED = Rule(
     Kind.RESURRECTED,
     "received_ms > deleted_before_ms",
@@ -65,3 +67,4 @@ HIDDEN_TOO_SHORT = Rule(
 )
 REASON = f"""CASE WHEN previous_event IS NULL THEN NULL WHEN {RESURRECTED.condition} THEN '{DELETED}'
     WHEN {HIDDEN_TOO_SHORT.condition} THEN '{TOO_SHORT}' ELSE '{TIMED_OUT}' END AS reason"""
+"""The SQL column that says why a message was delivered again. It is null for a first delivery."""

@@ -1,4 +1,6 @@
-"""Turns observations into the tables that the checks read: lifecycles, transitions, places and the FIFO timeline.
+"""Turns observations, the records that a replay's clients keep of their calls, into the tables that the checks read.
+Lifecycles have a row per message, and transitions a row per delivery. Places rank the messages by send and by receive,
+and the timeline lists the events of each FIFO group.
 
 A client knows of each event only that it happened during a call. Each table has the moment that is most favourable to
 the server, so that whatever a check finds is certain:

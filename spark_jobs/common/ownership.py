@@ -1,7 +1,8 @@
-"""Keeps a job from replacing what no job has made, or what it is about to read.
+"""Keeps a job from overwriting a user's files, or its own input, in its output directory.
 
 A job replaces a fixed set of names in its output directory. It may do so if the directory's MANIFEST lists the name
-and, for a table, if that holds nothing but Spark's files. Outputs from before the manifest are known by their results.
+and, for a table, if the table holds nothing but Spark's files. The output of an older version has no manifest, and is
+recognized by its JSON file of results.
 """
 
 from __future__ import annotations
@@ -18,13 +19,14 @@ _OF_SPARK = re.compile(r"part-[0-9]{5}.*|.*\.jsonl\.open|_SUCCESS|_(started|comm
 _SIGNS = {"report.html": b'<meta name="viewport" content="width=device-width"><style>', "report.json": b'"verdict"'}
 """What a job's file of this name contains."""
 OF_REPLAY = ("observations", "clients", "differences")
+"""The tables that a replay writes besides those of an audit."""
 
 
 def claim_output(
     output: str, inputs: Iterable[str], *, results: str, tables: Collection[str] = (), others: Collection[str] = ()
 ) -> None:
     """Checks that the job may replace these entries of `output`, and enters their names into the manifest. `results` is
-    that of the job's JSON file. Raises NoOutput, and then has changed nothing."""
+    the name of the job's JSON file. Raises NoOutput, and then has changed nothing."""
     names, manifest = {results, *tables, *others}, files.join(output, MANIFEST)
     check_inputs_outside(output, names, inputs)
     try:

@@ -24,15 +24,15 @@ from spark_jobs.common.files import is_url, local_journal
 
 IS_SPARK_3 = pyspark.__version__.startswith("3.")
 DRIVER_MEMORY = "1g"
-"""Shared by two concurrent tasks. The whole JVM takes about twice as much."""
+"""The JVM's default heap, which two concurrent tasks share. The whole JVM takes about twice as much."""
 _TASKS_SHARE = "0.33"
-"""Of the heap above 300 MB, for sorts, joins and sums; what does not fit goes to disk. With 1 GB, a task that has all
-of it stays below 512 MB together with its Python worker; with Spark's 0.6 it does not."""
+"""The share of the heap above 300 MB that is used for sorts, joins and sums; what does not fit goes to disk. With 1 GB,
+a task that has all of it stays below 512 MB together with its Python worker; with Spark's 0.6 it does not."""
 _CACHE = os.environ.get("XDG_CACHE_HOME", "")
 _INSTALLATION = hashlib.sha256(os.fsencode(os.path.realpath(pyspark.__file__))).hexdigest()[:12]
 ARCHIVE = Path(_CACHE if os.path.isabs(_CACHE) else os.path.expanduser("~/.cache"), "cqs", f"spark-{_INSTALLATION}.jsa")
-"""The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them. An archive fits the jars of one
-installation."""
+"""The class data archive that shortens the JVM's start, if `spark_jobs.kept_classes` has written it. An archive fits
+the jars of one installation."""
 NO_CONNECT = (
     "Spark Connect is not supported, since the audit needs the driver's JVM: run it without SPARK_REMOTE, --remote or "
     "spark.api.mode=connect, and reach a cluster with --master or `cqs audit bundle`."
@@ -102,8 +102,9 @@ def settings_for_size(held: int) -> dict[str, str]:
 
 
 def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> None:
-    """Sets up the session of a stream's batch for this many steps; None: an unknown number. It gets the job's settings,
-    in place of those that Spark has kept from the stream's first start; but a SMALL job's only for few steps."""
+    """Sizes the session of a streaming audit's batch for `steps` events, or for an unknown number if that is None. The
+    batch gets the job's settings, in place of those that Spark has kept from the stream's first start. If the job has
+    the SMALL settings and the events are many, it gets the LARGE ones."""
     partitions = int(job.conf.get(PARTITIONS) or 1)
     needed = 2 if steps is None else steps // STEPS_A_PARTITION + 1
     for name in SMALL | LARGE:
@@ -166,8 +167,8 @@ def start_session(
 ) -> SparkSession:
     """Starts a Spark session, or returns the one that is running, with `settings` applied on top. Workers use this
     interpreter; another one would lack its packages. Sums wrap around: one damaged number, up to 2⁶³, must not end a
-    job. `classes`: the JVM's option about an archive of its classes; None: it maps the one that is kept. Raises
-    JobError under Spark Connect."""
+    job. `classes` is the JVM's option for its class data archive. By default the JVM uses ARCHIVE, if that exists.
+    Raises JobError under Spark Connect."""
     if _is_connect():
         raise JobError(NO_CONNECT)
     wanted = REQUIRED | dict(settings or {})

@@ -41,7 +41,8 @@ def write_hours(rows: DataFrame, path: str, hour: str) -> None:
 
 
 def read_parquet(spark: SparkSession, schema: str | StructType, *paths: str, with_file: bool = False) -> DataFrame:
-    """Reads the files below those of the paths that exist. `file` is the last three names in the path of a row's."""
+    """Reads the Parquet files below those paths that exist. `with_file` adds the column `file`, which has the last
+    three parts of the path of each row's file."""
     there = [escape_glob(path) for path in paths if files.exists(path)]
     rows = spark.read.schema(schema).parquet(*there, recursiveFileLookup=True)
     return coalesce_if_small(
@@ -61,7 +62,7 @@ def hour_of(time_ms: str) -> str:
 
 
 def name_hour(time_ms: int) -> str:
-    """Names the same partition: 2026-01-31-12, in UTC."""
+    """Returns the name of the hourly partition of a time in ms, such as 2026-01-31-12, in UTC."""
     return f"{datetime.fromtimestamp(max(time_ms, 0) // 1_000, UTC):%Y-%m-%d-%H}"
 
 

@@ -1,4 +1,5 @@
-"""What a cluster's workers need: this code, a few packages, and the driver's view of the job's folders."""
+"""Sends the audit's code to the workers of a Spark cluster, and checks that they have the packages that it needs and
+can see the job's folders."""
 
 from __future__ import annotations
 

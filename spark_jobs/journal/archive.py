@@ -1,4 +1,6 @@
-"""Finds the files of a `journal_url` (`cqs.journal.archive`), by its own name or by any URL that Hadoop serves."""
+"""Finds and reads the files of an archive: the bucket or directory to which servers upload their journals, in a folder
+for each hour (`cqs.journal.archive`). It may be named by the servers' `journal_url`, or by any URL that Hadoop
+serves."""
 
 from __future__ import annotations
 

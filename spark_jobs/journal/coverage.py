@@ -1,11 +1,16 @@
-"""Which times the files of running servers cover, and where they have gaps. Pure arithmetic, without Spark.
+"""Tracks until when the journal of running servers is complete, and where it has gaps, as its files arrive. It needs no
+Spark.
+
+The delay is how late a line may arrive, and the mark (a watermark) trails the latest line by that delay. A run is the
+time for which one server process serves. The servers keep a shared record of their runs, and copy it into their
+journals. An incarnation is a node's journal from one start to the next stop.
 
     ──────────────┬────────────────────┬── margin ──┬────────────────────────┬──►
                   mark                 settled      every running server     the latest line
                   = latest - delay                  has delivered this far
 
-What happened until `settled` is judged. If a server's files are overdue, or no runs are recorded, that is the mark.
-Spark's own watermark would drop late rows, of which an audit needs each.
+The audit judges the events until `settled`. If a server's files are overdue, or no runs are recorded, `settled` is the
+mark. Spark's own watermark would drop late rows, and an audit needs every row.
 
 Every gap gets an end, except that of a server which is on record as running:
 
@@ -41,9 +46,10 @@ from spark_jobs.journal.integrity import (
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
 
 DELAY_MS = 1_200_000
-"""Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
+"""The default delay for directories. It is twice the age at which a node finishes a file: lines that are one file
+behind another node's are not late."""
 ARCHIVE_DELAY_MS = 90_000
-"""The same for a `journal_url`, whose files are finished after 30 s, and as long again for the upload."""
+"""The default delay for a `journal_url`, whose files are finished after 30 s, and as long again for the upload."""
 MARGIN_MS = 30_000
 """In this time a server logs what it has done, the faults that it has seen, and the start of another."""
 REMEMBERED_MS = 30 * 86_400_000
@@ -80,8 +86,9 @@ class Coverage:
     """Every running server has delivered its events until this time."""
     is_running: bool = False
     active_ms: int = 0
+    """The time of the latest event of any queue, other than an empty receive."""
     forgotten_ms: int = -1
-    """As in FileSummary and in Evidence."""
+    """The streaming audit may no longer have the events of messages that were sent until this time."""
     skew_ms: int = 0
     """A lower bound of the clock difference, if it exceeded what was allowed for."""
     waiting_since_ms: int = 0
@@ -90,10 +97,11 @@ class Coverage:
     """By the id of each run without an end: `latest_ms` when a journal last named it."""
     gaps: list[Gap] = field(default_factory=list)
     unread: list[Gap] = field(default_factory=list)
-    """Those of the gaps that are of files which gave no line."""
+    """The gaps that stand for files from which no line could be read."""
     too_late: list[Gap] = field(default_factory=list)
     """The times of files that were read when their windows could no longer be corrected."""
     inferred: list[Doubt] = field(default_factory=list)
+    """The times in which a node's journal seems to be missing, or clocks seem to differ."""
     faults: list[Fault] = field(default_factory=list)
 
     @property

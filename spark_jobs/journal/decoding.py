@@ -27,7 +27,7 @@ from spark_jobs.journal.integrity import FileSummary
 from spark_jobs.journal.tables import EVENTS
 
 SUMMARY, BAD = "summary", "bad line"
-"""The `event` of rows that are none. Their `reason` holds a FileSummary as JSON, or the line."""
+"""The values of `event` for rows that are not events. Their `reason` holds a FileSummary as JSON, or the bad line."""
 _ROWS_A_BATCH = 20_000
 _GZIP = b"\x1f\x8b"
 _HEAD = ("path", "node", "incarnation", "event")

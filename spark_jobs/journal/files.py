@@ -27,7 +27,8 @@ def is_locked(path: Path) -> bool:
 
 OPEN, FINISHED = "*.jsonl.open", "*.jsonl.gz"
 RECORDER_EVENTS = (EventName.OPENED, EventName.CLOSED, EventName.DROPPED_EVENTS, EventName.PRUNED)
-"""Lines that a journal logs about itself, with the time of its recorder, which may lag behind its server."""
+"""The events that describe the journal itself. They are dated by the recorder, the process that writes the files, which
+may lag behind its server."""
 _TAIL_BYTES = 1 << 20
 
 

@@ -1,5 +1,8 @@
 """Determines whether a journal is complete: pure arithmetic over one summary per file, without Spark.
 
+An incarnation is a node's journal from one start to the next stop, and numbers its events from 1. A run is the time for
+which one server process serves.
+
     incarnation A    1…500 closed │ 501…900 closed │ 1001…1200         numbers 901…1000 are missing,
                      file 1         file 2           file 4            and there may be more after 1200
 
@@ -41,7 +44,7 @@ NEVER_MS = 1 << 62
 CRASH_MS_MAX = 300_000
 """A server that dies with its disk loses its open file. If more time than this is missing, so are finished files."""
 CHANGED = {GapKind.DAMAGED, GapKind.TORN}
-"""What was read there may differ from what was written."""
+"""The kinds of gaps in which the lines that were read may differ from those that were written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,9 +83,9 @@ class FileSummary:
     last: int = 0
     number_sum: int = 0
     checksum: int = 0
-    """Of the lines before the closing line."""
+    """The sum of the CRC-32s of the lines before the closing line."""
     closed_lines: int | None = None
-    """From the closing line; None without one."""
+    """The number of events that the closing line states, or None without a closing line."""
     closed_checksum: int | None = None
     is_last: bool = False
     """From the closing line: the incarnation ended with this file."""
@@ -94,7 +97,7 @@ class FileSummary:
     """How many of the events are of publishes."""
     first_ms: int = 0
     last_ms: int = 0
-    """Of an unreadable file: a time at which it existed, 0 = unknown."""
+    """The time of the latest event. For an unreadable file it is a time at which the file existed, or 0 if unknown."""
     begun_ms: int = 0
     """Time of the line with the lowest number: lines with lower numbers were written before."""
     told_ms: int = 0
@@ -114,7 +117,7 @@ class FileSummary:
     """The time of its latest event of a queue, other than an empty receive; 0 = none."""
     faults: tuple[Fault, ...] = ()
     version: int = VERSION
-    """Another one, if a bad line claims it."""
+    """The version of the journal's format. It differs from VERSION if a bad line claims another."""
 
     def overlaps(self, other: FileSummary) -> bool:
         """Returns whether both have numbers of one incarnation in common."""
@@ -159,7 +162,8 @@ class Integrity:
     bad: int = 0
     pruned: int = 0
     knows_servers: bool = False
-    """A server whose journal is missing would be among the gaps. That takes one that still runs, and so would tell."""
+    """Whether a server whose journal is missing would show as a gap. That needs the journal of a server that still
+    runs, and so would have recorded the missing one."""
 
     @property
     def is_whole(self) -> bool:

@@ -1,11 +1,12 @@
-"""File pruning: selects the journal files that can matter to a time window, so that only these are read.
+"""Selects the journal files that can matter to an audit's window, the period that it judges, so that only those files
+are read. An incarnation is a node's journal from one start to the next stop.
 
     files of an incarnation     1 … 57 │ 58 │ 59 │ 60 │ …         58 was finished before `from`, 59 after it
                                        └──►  read, so that 58 itself shows that all before it is older
 
-A message lives as long as its queue's retention period, and twelve hours longer if it is in flight. So nothing that
-happened longer than that before the window is about a message that could be in it, and without a store nothing later
-than that after the window. With a store everything later is needed: a message that is gone must have ended.
+A message lives as long as its queue's retention period, and twelve hours longer if it is in flight. So events that lie
+more than this lifetime before or after the window can't concern its messages. But if the audit reads the store too, it
+needs all later events: a message that is gone must have ended.
 
 A file was last modified at its last line or, if it was copied, later. A time that is too late costs reading; one that
 is too early is noticed by the lines, which have the node's own time and numbers without gaps; then everything is read.
@@ -30,7 +31,7 @@ _CLOCKS_MS = 3_600_000
 _NAME = re.compile(
     r"(?P<writer>.*/[^/]+)\.(?P<start>\d{8}T\d{9})\.(?P<incarnation>[0-9a-f]{13})\.\d{6}\.jsonl(\.gz|\.open)?"
 )
-"""Files that were renamed are always read."""
+"""Matches the name that a server gives a journal file. Files that were renamed are always read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,7 @@ class SkippedFiles:
     lasts: frozenset[str] = field(default=frozenset())
 
     def is_confirmed(self, reach: TimeRange, files: Iterable[FileSummary]) -> bool:
-        """Returns whether the lines of the files that were read agree that those that were not lie outside the
+        """Returns whether the times in the files that were read confirm that the skipped files lie outside the
         range."""
         until_ms = reach.until_ms or 0
         return not any(

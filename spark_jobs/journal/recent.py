@@ -1,10 +1,11 @@
-"""The part of a `journal_url` that the audit of a window needs, and when it has arrived.
+"""Finds the uploaded journal files that the audit of a window needs, and waits until they have arrived. The window is
+the period to judge, and the files are in the archive that the servers' `journal_url` names.
 
     ──────┼─────────────┼────────────────────────────────┼───────┼──────── window ────────►
           read from     the oldest message of any queue, │       since
                         as a server recorded it here ────┘
 
-Older messages had left the store before the window began, so it can't have lost them. Without such a record
+Older messages had left the store before the window began, so they can't have been lost in it. Without such a record
 (`cqs.node.oldest`), a message may be as old as the retention period allows.
 """
 
@@ -31,7 +32,8 @@ from spark_jobs.journal.pruning import TimeRange
 RECENT_MS = 180_000
 """Within this time a server uploads a file, and one of them records the oldest message."""
 MARGIN_MS = 600_000
-"""Covers the deduplication of sends, and a queue whose first message the recording server had not heard of yet."""
+"""How much earlier than the oldest message reading begins. It covers the deduplication of sends, and a queue whose
+first message the recording server had not heard of yet."""
 UPLOAD_S_MAX = 120
 FIRST_UPLOAD_S = 45
 """A server that has just started uploads within this time. It is waited for if no other seems to run."""

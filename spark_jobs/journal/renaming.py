@@ -1,4 +1,5 @@
-"""Gives the events of a replay the recorded names of its queues and topics."""
+"""Renames the queues and topics in the journal of a replay. A replay creates them under names of its own, but its
+report shows the names that they had in the recorded traffic."""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""Tells which run of a server (`cqs.runs`) wrote which incarnation of the journal, without Spark.
+"""Matches journals with the runs of servers, so that the audit notices a run whose journal is missing. A run is the
+time for which one server process serves (`cqs.runs`). An incarnation is the journal that a server's recorder process
+writes from its start to its end.
 
-An incarnation names its run. One of an older version does not, nor one that died at once: it is known by name and time.
+An incarnation names its run, unless an older version wrote it or it died at once. Then it is matched by node name and
+time.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from cqs.runs import Run
 START_MS = 5_000
 """A run begins within about this time after its journal."""
 Place = tuple[str, str]
-"""Node and incarnation."""
+"""Identifies an incarnation by its node's name and its own id."""
 
 
 class Incarnation(NamedTuple):

@@ -1,4 +1,5 @@
-"""The journal's schema in Spark, and the events that the audit follows.
+"""Defines the journal's schema in Spark, and converts its events to steps. A step is an event with only the fields that
+the audit's rules need. It names its message by the address, a time-ordered id.
 
 The schema is derived from `cqs.events.Line`, so that writer and reader can't diverge.
 """
@@ -39,7 +40,8 @@ ARRIVED = "arrived"
 STORED = "stored"
 """The step that says that the store has the message."""
 MISSING = "missing"
-"""The step that reminds a reopened message of when it was first known to have left the store."""
+"""The step that records when a message was first known to have left the store. The streaming audit adds it when it
+judges a message again."""
 QUEUE = ["account", "queue", "uid"]
 
 
@@ -110,9 +112,9 @@ may be received again before that; so it counts from when it was requested, but 
 
 
 def select_steps(events: DataFrame) -> DataFrame:
-    """Converts the events to STEPS, and adds the arrival of each moved message in the other queue, of which only later
-    events tell whether it is a pool. The steps of a queue itself have no address. That of a publish names it in
-    `message_id`."""
+    """Converts the events to STEPS, and adds a step for the arrival of each moved message in its new queue. Only later
+    events tell whether that queue is a pool. The steps of a queue itself have no address. The step of a publish has the
+    publish's id and topic in `message_id`."""
     renamed = {
         "event": f"'{ARRIVED}'",
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},

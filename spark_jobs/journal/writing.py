@@ -1,4 +1,5 @@
-"""Lets a task write its events into a local table itself, at a fraction of the CPU that the JVM would take."""
+"""Writes journal events to a local Parquet table directly from a Spark task's Python, at a fraction of the CPU that the
+JVM would take."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ _ROWS_A_FILE = 100_000
 
 
 def write_events(batches: Iterable[pa.RecordBatch], table: Path) -> Iterator[pa.RecordBatch]:
-    """Writes the events of `decode_files` as `write_hours` would, and yields its other rows. It can't be repeated."""
+    """Appends the events to the table, in a partition for each hour, and yields the other rows: file summaries and bad
+    lines. It must not be repeated, since that would write the events twice."""
     waiting, count = list[pa.RecordBatch](), 0
     for batch in batches:
         if batch["event"][0].as_py() in (SUMMARY, BAD):

@@ -1,7 +1,8 @@
-"""Makes the calls of one task, repeats those that fail, and records each try as observations.
+"""Makes the API calls of one Spark task of a replay, and repeats those that fail. It records each try as observations,
+the rows from which the clients' view is audited.
 
-A send with an unknown outcome is repeated with the same index, as real clients do, and the audit tells such copies from
-the server's duplicates.
+A send with an unknown outcome is repeated with the same index (the message's number), as real clients do, and the audit
+tells such copies from the server's duplicates.
 """
 
 from __future__ import annotations

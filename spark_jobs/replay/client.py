@@ -1,4 +1,5 @@
-"""The blocking client with which the driver prepares a run, and cleans up after it."""
+"""The blocking SQS and SNS client with which Spark's driver creates the queues of a replay, and removes them
+afterwards."""
 
 from __future__ import annotations
 
@@ -26,7 +27,8 @@ class Client:
         }
         self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
         self._thread = ThreadPoolExecutor(1, "replay client")
-        """The caller's own thread may run an event loop already, as a notebook's does."""
+        """The thread that runs the client's event loop. The caller's own thread may run a loop already, as a notebook's
+        does."""
 
     def call(self, action: str, request: Mapping[str, Any], *texts: str) -> dict[str, Any]:
         """Calls the action and returns its response, in which the members that `texts` names must be strings."""

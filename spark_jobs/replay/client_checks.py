@@ -1,5 +1,5 @@
-"""Counts in the observations of a run, for its report: the rates, the injected faults, and the categories of Jepsen's
-total-queue checker. The verdict is that of `spark_jobs.clients`.
+"""Computes figures for a replay's report from the calls that its clients recorded: the rates, the injected faults, and
+the categories of Jepsen's total-queue checker. They do not affect the verdict, which `spark_jobs.clients` decides.
 
     attempts       distinct messages that a client tried to send
     acknowledged   of these, those whose send was acknowledged

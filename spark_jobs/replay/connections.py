@@ -14,11 +14,12 @@ from cqs.client.wire import IDLE_S_MAX, Response, build_failure
 from spark_jobs.replay.protocol import Access, Codec, Dropped
 
 TIMEOUT_S = 60.0
-"""It covers the longest long poll, and a server under overload."""
+"""How long a call waits for its response. That covers the longest long poll, and a server under overload."""
 CONNECT_S_MAX = AVOID_S = 10.0
 """After a node has failed, the others get its calls for AVOID_S."""
 HANDSHAKES_MAX = 2
-"""For one node at a time. Otherwise TLS handshakes would slow it down, and each slow answer would cause more."""
+"""The most concurrent TLS handshakes with one node. More would slow it down, and each slow answer would cause still
+more."""
 SMALL_BYTES, LARGE_READS_MAX, RESPONSE_BYTES_MAX = 65_536, 8, 32 << 20
 """Only so many responses are read beyond SMALL_BYTES at a time: a thousand receives may get ten MiB each."""
 

@@ -1,4 +1,6 @@
-"""Receives from one queue: at the recorded times, with a workload's receivers, or as fast as messages come."""
+"""Makes a replay's receives from one queue: at the recorded times, as a synthetic workload describes them, or as fast
+as messages come. The body of a replayed message lists the steps to take with it, which are deletes and changes of
+visibility."""
 
 from __future__ import annotations
 
@@ -35,8 +37,8 @@ _TIMER_MS = 2
 
 
 class Consumer:
-    """Makes a task's receives from one queue. `empty_s` is when the latest one began that found nothing, and `found_s`
-    when the latest one ended that found something. Until `unanswered_s`, one that failed may hide messages."""
+    """Makes one Spark task's receives from one queue. `empty_s` is when the latest empty receive began, and `found_s`
+    is when the latest receive with messages ended. Until `unanswered_s`, a failed receive may be hiding messages."""
 
     def __init__(self, name: str, queue: QueuePlan, caller: Caller) -> None:
         self.queue, self._name, self._caller, self._scheduler = queue, name, caller, caller.scheduler
@@ -48,7 +50,8 @@ class Consumer:
         self.empty_s = self.found_s = self.unanswered_s = 0.0
         self.is_polling = self.is_draining = self._is_last_drain = False
         self.may_drop_empty = True
-        """Otherwise a receive that follows an empty one is not dropped: each would prolong the run by a timeout."""
+        """Whether fault injection may drop a receive that follows an empty one. Each such drop can prolong the run by a
+        visibility timeout."""
 
     def offer(self, call: ConsumerCall, due: Due) -> None:
         """Makes a recorded call."""

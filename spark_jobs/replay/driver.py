@@ -1,4 +1,5 @@
-"""Plays a plan with Spark tasks, and writes their observations, also if they give up on the server.
+"""Runs a replay: creates the queues of its plan, and makes its calls from Spark tasks. It writes the observations,
+which are the tasks' records of their calls, even if the tasks give up on the server.
 
 The tasks must run at the same time, so there are never more of them than the session has cores. The schedule begins
 when all of them run. A task that Spark runs again fails before its first call (`spark_jobs.replay.progress`).

@@ -1,4 +1,4 @@
-"""What a run does at somebody else's server besides the load: it checks the server first, and removes its queues."""
+"""Checks a running SQS server before a replay uses it, and removes the replay's queues and topics afterwards."""
 
 from __future__ import annotations
 
@@ -47,7 +47,8 @@ def remove_queues(endpoints: Sequence[str], run: str) -> list[str]:
 
 
 def remove_topics(endpoints: Sequence[str], run: str) -> list[str]:
-    """Deletes the run's topics, and returns what is left, as `remove_queues` does."""
+    """Deletes the topics whose names begin with the run's and a hyphen. Returns those that are left, each as "name:
+    reason", with "run-*" if they could not be listed."""
     arns, token = [], None
     with closing(Client(endpoints, read_access(), ANSWER_S_MAX)) as client:
         try:

@@ -1,4 +1,5 @@
-"""Compiles a workload into the plan and the calls that a recording gives."""
+"""Turns a synthetic workload into a plan of queues and topics, and a schedule of sends. Both have the same form as
+those made from recorded traffic, so the same code plays them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The options that make a replay fail for how the server performed."""
+"""Defines and checks a replay's limits on performance, such as `--min-rate`. A broken limit fails the command."""
 
 from __future__ import annotations
 

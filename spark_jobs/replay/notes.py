@@ -1,5 +1,5 @@
-"""The ways in which a task may depart from the recording. It records each as an observation, and the report counts
-them."""
+"""Names the ways in which a replay may have to depart from the recorded traffic. A Spark task records each departure as
+a note among its calls, and the report counts the notes."""
 
 from __future__ import annotations
 

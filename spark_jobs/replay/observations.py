@@ -36,15 +36,15 @@ class Observation(msgspec.Struct, gc=False):
     at_ms: int = 0
     took_ms: float = 0.0
     began_us: int = 0
-    """Before the request was written, by the clock of the client's machine."""
+    """The time just before the request was written, by the clock of the client's machine."""
     ended_us: int = 0
-    """After the response was read."""
+    """The time just after the response was read."""
     position: int = 0
-    """Of the message in the call."""
+    """The message's position in the call, from 0."""
     group: str = ""
     """The message group of a send."""
     md5: str = ""
-    """Of the body that was sent or received."""
+    """The checksum of the body that was sent or received."""
     hidden_ms: int = 0
     """The delay of a send; the visibility timeout of a receive, or less if its consumer will shorten it."""
     action: str = ""
@@ -74,7 +74,8 @@ def to_batch(seen: Sequence[Observation]) -> pa.RecordBatch:
 
 
 def compute_balance(seen: Sequence[Observation]) -> int:
-    """Adds up a hash of each message that may have been sent, and subtracts that of each one deleted."""
+    """Adds up a hash of each message that may have been sent, and subtracts that of each one deleted. The sum over all
+    tasks is 0 once each send has had exactly one delete."""
     sent = [one for one in seen if one.event == "send" and one.outcome != "failed"]
     ended = [one for one in seen if one.event in ("delete", "drain") and one.outcome == "ok"]
     plus, minus = (sum([crc32(f"{one.sender} {one.index}".encode()) ** 2 for one in some]) for some in (sent, ended))

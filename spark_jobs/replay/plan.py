@@ -1,4 +1,5 @@
-"""The plan of a replay: the queues and topics that the driver holds, and the calls that tasks read one by one."""
+"""Defines the plan of a replay, which plays recorded or synthetic traffic against a target server. Spark's driver holds
+the queues and topics to create, and its tasks read the calls to make one by one."""
 
 from __future__ import annotations
 
@@ -85,18 +86,19 @@ class QueuePlan:
     """The commonest visibility timeout of its receives."""
     receive_max: int = 10
     is_consumed: bool = False
-    """Otherwise it is drained only at the end."""
+    """Whether the queue is received from during the run. Otherwise it is drained only at the end."""
     is_scheduled: bool = False
-    """Its receives are among the calls. What they leave is drained from the offset `drain_ms`."""
+    """Whether its receives are made at their recorded times. Messages that they leave are drained from the offset
+    `drain_ms`."""
     drain_ms: int = 0
     receivers: Receivers | None = None
     actions: frozenset[str] = frozenset()
-    """Those that its consumers used."""
+    """The API actions that its recorded consumers used."""
     largest_bytes: int = 0
     dead_letter_queue: str = ""
     receives_max: int = 0
     number: int = 0
-    """This and the following are set when the queue is created."""
+    """The queue's position in the plan. This field and the following ones are set when the queue is created."""
     sources: frozenset[int] = frozenset()
     """The numbers of the queues whose dead letters it gets."""
     name: str = ""
@@ -152,14 +154,15 @@ class Plan:
     """The run lasts at least `least_s`, and until nothing has happened for `idle_s`."""
 
     def add_cause(self, text: str, *actions: str) -> None:
+        """Records a reason why the replay may call these actions more or less often than the recording did."""
         for action in actions:
             self.causes.setdefault(action, []).append(text)
 
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """Holds what the driver gives to every task: the plan, the target and the speed. With `has_prompt_consumers`,
-    messages have no scripts."""
+    """Holds what the driver gives to every task: the plan, the target and the speed. With `has_prompt_consumers`, each
+    message is deleted as soon as it is received."""
 
     run: str
     plan: Plan

@@ -1,4 +1,8 @@
-"""Makes the sends and publishes of a plan, with bodies that check themselves."""
+"""Makes the sends and publishes of a replay.
+
+Each body carries its own checksum and, for recorded traffic, a script that tells the receiver what to do with the
+message. Calls with the same key, which names a FIFO group, are made one after another.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,8 @@ from spark_jobs.replay.script import build_attempts, encode_script
 WAITING_MAX, UNPACED_MAX = 20_000, 16
 """So many calls may be due and not answered: on a schedule, and without one. Their bodies are built when they begin."""
 _REPEAT_S_MAX = DEDUP_WINDOW_MS / 1_000 - 70
-"""A later repeat is left out: with its retries, it might come after the server has rightly forgotten the first."""
+"""The longest time after which a deduplicated send is repeated. A later repeat is left out: with its retries, it might
+come after the server has rightly forgotten the first."""
 
 
 class Producer:

@@ -1,4 +1,5 @@
-"""How the tasks of a replay begin and end together: each asks the driver in small datagrams, which may be repeated.
+"""Makes the Spark tasks of a replay begin and end together. Each task reports to the driver in small UDP datagrams,
+which may be repeated.
 
 Spark may run a task again, and keeps the output of only one attempt. So the driver lets only the first one make calls:
 
@@ -23,11 +24,12 @@ from spark_jobs.common.errors import TaskRefused
 EVERY_S = 2.0
 ANSWER_S_MAX, TRIES_MAX = 1.0, 60
 START_S, START_S_MAX = 0.5, 180.0
-"""How long after the last task the schedule begins, and how long the first waits for that one."""
+"""The schedule begins START_S after the last task is ready. A task waits at most START_S_MAX for the others."""
 _BYTES_MAX = 8_192
 _REASON_MAX = 400
 BALANCE = "balance"
-"""Among the counts of a task, its `spark_jobs.replay.observations.compute_balance`."""
+"""The name under which a task reports a checksum of its sends minus its deletes. The balances of all tasks add up to 0
+once each send has had exactly one delete."""
 Address = tuple[str, int]
 
 

@@ -1,5 +1,5 @@
-"""The requests and responses of any SQS server, on the wire format of `cqs.client`. Unlike that client, it reads the
-errors of other servers, and has the Query protocol, which is all that some of them speak."""
+"""Encodes a replay's requests and decodes the responses, for any SQS server. It builds on `cqs.client`, but also reads
+the errors of other servers, and speaks the Query protocol, since some servers speak no other."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from spark_jobs.common.errors import EndpointFailed, JobError
 from spark_jobs.replay.query import SNS_ACTIONS, encode_form, read_xml
 
 PREFIX = "REPLAY_"
-"""Before the name of a variable, it makes that one apply to the target and not to a bucket."""
+"""The prefix of AWS environment variables that apply only to the server under test, and not to the journal's bucket."""
 _TEXT_MAX = 200
 _SECRETS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 _VARIABLES = (*_SECRETS, "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_CA_BUNDLE")
@@ -77,7 +77,7 @@ class Codec:
         return build_post(self.settings, service, headers, encode_form(action, request))
 
     def decode(self, action: str, response: Response, texts: Sequence[str]) -> dict[str, Any]:
-        """Returns the members, of which `texts` must be texts. Raises CallFailed."""
+        """Returns the members of the response. Those that `texts` names must be strings. Raises CallFailed."""
         try:
             members = read_xml(response.body, action) if self._is_query(action) else _read_json(response.body or b"{}")
         except (ValueError, LookupError, RecursionError, ElementTree.ParseError):

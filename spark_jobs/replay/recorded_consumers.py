@@ -1,4 +1,5 @@
-"""Turns the recorded calls of consumers (`cqs.events.ConsumerCalls`) into a schedule."""
+"""Turns the receives, deletes and visibility changes that a journal has recorded (`cqs.events.ConsumerCalls`) into the
+schedule on which a replay repeats them."""
 
 from __future__ import annotations
 
@@ -15,13 +16,13 @@ from spark_jobs.common.staging import aggregate, local_frame, union_all
 from spark_jobs.replay.plan import CONSUMER_ACTIONS, RECEIVE, STEP_ACTIONS, Plan, QueuePlan
 
 IDLE_MS = 30_000
-"""Of the empty receives before the first send and after the last message, only those of this time are played."""
+"""For how long before the first send, and after the last message, empty receives are replayed."""
 SHORT_POLL_MS = 50
 """A short poll is played so much later, so that it does not overtake the send of a message that it got."""
 TASK_RATE = 1_000
 """The consumers of a queue stay in one task, where they can fill batches, up to so many calls a second."""
 RECORDED_SHARE = 0.9
-"""With fewer of a queue's receives on record, as when some nodes are older, it gets no schedule."""
+"""The share of a queue's receives that must be on record for it to get a schedule. Older nodes record none."""
 IS_POLL = f"action IN ('{RECEIVE}', 'PopMessages')"
 _SCHEMA = (
     "queue string, action string, size long, wait_ms long, is_empty boolean, from_ms long, counts array<array<long>>"
@@ -99,8 +100,8 @@ def schedule_calls(
     first_ms: int,
     speed: float,
 ) -> DataFrame:
-    """Returns the calls of the scheduled queues, as `Recording.calls`. Deletes and changes are needed only where some
-    came in batches (`spark_jobs.replay.steps`)."""
+    """Returns the calls of the scheduled queues, with the columns `offset_ms`, `key` and `call` (JSON). Deletes and
+    changes are needed only where some came in batches (`spark_jobs.replay.steps`)."""
     rates = dict.fromkeys(queues, 0.0)
     for row in summaries:
         rates[row["queue"]] += row["peak"] * speed

@@ -1,5 +1,8 @@
 """Turns a part of a journal into the plan of a replay, and measures what was recorded.
 
+The plan lists the queues and topics to create. An entry is one message of a send or publish, and a repeat is a later
+send of it that was deduplicated. A copy is the message that one queue got of a publish.
+
     sends + their later events ─► messages ─┬─ sent directly ──────────┬─► entries, and their repeats ─► calls
                                             └─ copies, by publish ─────┘
 
@@ -34,7 +37,7 @@ from spark_jobs.replay import recorded_consumers
 from spark_jobs.replay.plan import STEP_ACTIONS, Plan, QueuePlan, TopicPlan
 
 EVENTS_MAX = 2_000
-"""Of one message, whose body has to hold them."""
+"""The most events that are replayed for one message, whose body has to hold them."""
 _BEAT_MS = 10_000
 _OPEN_ENDS, _OPEN_MS = (GapKind.NO_END, GapKind.NO_LAST), 2 * _BEAT_MS
 _OF_ALIVE = (

@@ -1,4 +1,5 @@
-"""Creates the queues and topics that stand for the recorded ones. Their names begin with the run's."""
+"""Creates a replay's queues and topics on the target, the server under test, with the recorded settings. Their names
+begin with the name of the run."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from spark_jobs.replay.client import Client
 from spark_jobs.replay.plan import SEND_ACTIONS, STEP_ACTIONS, Plan, QueuePlan, list_names, scale_lease_s, scale_s
 
 ROUTE_ATTRIBUTE = "cqs.to"
-"""The numbers of the queues whose filters a publish matches."""
+"""The message attribute that lists the numbers of the queues whose filters a publish is to match."""
 NO_TOPICS = "The target creates no topics for this run, so each copy of a publish is sent to its queue."
 _RATE = "cqs:tenant-rate"
 _KEPT = ("DeduplicationScope", "FifoThroughputLimit", "ReceiveMessageWaitTimeSeconds")

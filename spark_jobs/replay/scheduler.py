@@ -1,5 +1,5 @@
-"""Runs the calls of a task side by side, so that a slow answer delays no other call, and tells whose fault it is when
-one begins late.
+"""Runs the calls of one Spark task of a replay concurrently, so that a slow answer delays no other call. When a call
+begins late, it divides the blame between the load generator and the server.
 
     due ── the loop is late ── earlier calls are unanswered ── begins ──────── answered
            the generator's lag │◄──────────────── the server's latency ──────────────►│

@@ -1,9 +1,10 @@
-"""What consumers did with a recorded message, in a form that travels in the body of its replayed copy.
+"""Builds and reads scripts. A script lists what consumers did with a recorded message, and travels in the body of the
+message that replays it. It has an attempt for each delivery, and each attempt is a list of timed steps.
 
     {"3":[[[40,"h",2000]],[[15,"d",0]]]}      in queue 3: 40 ms after the first delivery, hide it for 2 s;
                                               15 ms after the second, delete it
 
-So any task can do with a message what was recorded, and needs no memory of the others. An attempt without steps lets
+So whichever Spark task receives the message can repeat those steps, without shared state. An attempt without steps lets
 the visibility timeout run out. A delivery beyond the script is deleted at once.
 """
 

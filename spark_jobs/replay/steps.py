@@ -1,8 +1,9 @@
-"""Deletes received messages and changes their visibility when their scripts say, in the recorded batches.
+"""Deletes the messages that a replay has received, and changes their visibility, in batches like the recorded ones.
+Each such action is a step, and a script in the message's body says when it is due.
 
 A replayed receive seldom gets just the messages of a recorded one, so the steps of a recorded batch are not due at the
 same moment. Each recorded call is therefore a token, as in a token bucket, which takes the steps that are due about
-then. A step that has lingered in vain goes without one, and leaves that token to a later step.
+then. A step waits at most LINGER_S for a token, and is then taken without one. The late token serves a later step.
 """
 
 from __future__ import annotations
@@ -64,7 +65,8 @@ class Steps:
         return step
 
     def schedule(self, held: list[Held]) -> None:
-        """Takes each message's steps. None is due before the last one is answered."""
+        """Schedules the next step of each message. A message's step is never due before its previous step is
+        answered."""
         actions = set()
         for one in held:
             if one.steps:

@@ -128,8 +128,8 @@ class Task:
 
 
 def share_receivers(queues: dict[str, QueuePlan], task: int, tasks: int) -> dict[str, int]:
-    """Returns how many receivers this task has of each queue without a schedule. A recorded queue has one in as many
-    tasks as is its share of the messages."""
+    """Returns how many receivers this task has of each queue without a schedule. A recorded queue is received from by a
+    number of tasks in proportion to its share of the messages."""
     total, first, shares = sum(queue.messages for queue in queues.values()) or 1, 0, {}
     for key, queue in queues.items():
         if queue.receivers is not None:

@@ -1,4 +1,5 @@
-"""The figures of an earlier run, and what has changed since."""
+"""Reads the figures of an earlier audit, and renders what has changed since. It compares each view separately: what the
+journal says, and what the clients saw."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`report.json`: the figures of a report, for the console, for `--compare` and for other programs."""
+"""Builds `report.json`, which has a report's figures for the console, for `--compare` and for other programs. A report
+has up to two views: what the journal says, and what the clients saw."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The report's findings: each kind with its meaning, its count in each view, and examples. Violations come first."""
+"""The report's findings: each kind with its meaning, its count in each view, and examples. Violations come first.
+
+A finding is one thing that the audit has found about a message. A view is its source: the journal or the clients.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +58,7 @@ ALLOWED = {
     Kind.SENT_AGAIN: "A sender got no answer and sent again. The second message is the client's doing.",
 }
 MEANINGS = VIOLATIONS | DOUBTS | ALLOWED
-"""Worst first."""
+"""The explanation of each kind of finding, the worst kind first."""
 _APPARENT = "As it appears in the lines that were read. The reasons at the top say what else may explain it."
 _NOT_RECEIVED = {
     Severity.VIOLATION: "Receivers emptied the queues, so these are lost.",

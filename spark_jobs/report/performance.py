@@ -14,7 +14,8 @@ from spark_jobs.report.html import bullets, number, section, table
 from spark_jobs.report.paper_table import HEAD
 
 WORSE_FACTOR, WORSE_MS = 2, 50
-"""A time is marked if it exceeds that of the compared run, or else the recording's, by both."""
+"""A time is marked as worse if it exceeds its baseline by both this factor and so many ms. The baseline is the compared
+run, or else the recording."""
 _COLOURS = {Pace.KEPT: "proven", Pace.SERVER: "violated", Pace.GENERATOR: "unproven", Pace.NONE: "soft"}
 _COUNTS = {
     "messages sent": "sent",
@@ -47,7 +48,7 @@ class Answer(msgspec.Struct, frozen=True):
     names: Mapping[str, str] = {}
     paper_table: Sequence[Sequence[str]] = ()
     other_calls: Sequence[str] = ()
-    """For each action whose count is not the recorded one, why."""
+    """A sentence for each action that was called more or less often than recorded, with the reason."""
     is_same_load: bool = True
 
     @property

@@ -1,4 +1,5 @@
-"""Where a part of the report is from. No figure is shown without its view."""
+"""Labels each section of the report with its view, the source of its figures: the servers' journal, or what the clients
+saw."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The report's main figures, each with its definition, in a column for each view."""
+"""Renders the report's main figures with their definitions. There is a column for each view: what the journal says, and
+what the clients saw."""
 
 from __future__ import annotations
 

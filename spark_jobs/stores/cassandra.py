@@ -1,4 +1,5 @@
-"""Reads the messages of a Cassandra keyspace, as the same rows that `spark_jobs.stores.sqlite` returns.
+"""Reads the messages of a Cassandra keyspace, so that the audit can compare them with the journal. Each row has a
+message's `address` (its id), its queue's `uid` and `generation` (the number of purges), and the `md5` of its body.
 
     messages (token ranges, one Spark task each) ─► address, md5 of the body ─┬─► rows of existing queues
     queues (the catalogue) ───────────────────────────────────────────────────┘
@@ -194,7 +195,8 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
 
 
 def address_text(at: Column, row: Column, incarnation: Column) -> Column:
-    """Returns `cqs.ids.text_of` of a row's columns, computed in the JVM."""
+    """Returns a message's id as the text of a UUID, computed in the JVM from its key columns. It equals
+    `cqs.ids.text_of`."""
     low = (
         F.lit(_VARIANT - (1 << 64))
         .bitwiseOR(F.shiftleft(at.bitwiseAND(F.lit(3)), 60))

@@ -3,7 +3,8 @@
 Spark's connector adds ALLOW FILTERING to every query, and passes all tombstones between two messages in one read. Here
 each partition of each existing queue is read whole, in slices that end at the servers' samples of deleted messages
 (`cqs.store.cassandra.tombstones`). The slices cover everything whatever the samples say, and one that Cassandra aborts
-is halved. Low-water marks are not used, since an audit must find a message that they hide.
+is halved. Servers skip everything below a low-water mark, where they believe all messages deleted. This reader does
+not, since an audit must find a message that such a mark hides.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 ROWS = 100
-"""Partitions of a shard."""
+"""The number of Cassandra partitions over which a shard's messages are spread."""
 SAMPLES_PER_SLICE = 40
 PAGE_ROWS, PAGE_BODIES, BATCH_ROWS = 500, 32, 10_000
 ANSWER_S = 60
@@ -41,12 +42,13 @@ _SAMPLES = 'SELECT at FROM "{}".receives WHERE queue_id = %s AND row = -1'
 _SLICE = 'SELECT at, incarnation, body FROM "{}".messages WHERE queue_id = ? AND row = ? AND at >= ? AND at < ?'
 
 Shards = dict[int, dict[str, int]]
-"""By storage id, the `uid` and `generation` of the queue."""
+"""Maps the id under which a shard's messages are stored to its queue's `uid` and `generation` (the number of
+purges)."""
 
 
 def read_in_slices(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
-    """Reads the keyspace's messages with Python's driver, as the same rows that `read_cassandra` returns. Each task
-    reads some partitions of every shard. Raises NoStore."""
+    """Reads the keyspace's messages with Python's driver, as rows of `address`, `uid`, `generation` and `md5`. Each
+    task reads some partitions of every shard. Raises NoStore."""
     if str(spark.conf.get("spark.cassandra.connection.ssl.enabled", "")).lower() == "true" and not keyspace.tls_ca:
         raise NoStore("--cassandra-reader driver does not use the connector's TLS options: give --cassandra-tls-ca.")
     password = keyspace.read_password()

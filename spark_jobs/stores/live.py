@@ -1,4 +1,5 @@
-"""Auditing running servers: the window options, and the order in which store and journals are read.
+"""Lets the audit judge servers that are still running. It parses the options for the window, the period to judge, and
+reads the store and the journals in an order that keeps them comparable.
 
     the store is read ──► a margin later ──► the journals are read
          began, ended        all is logged      once it is written

@@ -1,4 +1,5 @@
-"""Reads the messages of a pair's PostgreSQL, as the same rows that `spark_jobs.stores.sqlite` returns.
+"""Reads the messages of a pair's PostgreSQL, so that the audit can compare them with the journal. Each row has a
+message's `address` (its id), its queue's `uid` and `generation` (the number of purges), and the `md5` of its body.
 
 One Spark task reads queues and messages in one snapshot of the primary, through a cursor. The database computes the
 checksums, so no body leaves it.
@@ -107,7 +108,7 @@ def _locate_authorities() -> None:
 
 def read_postgres(spark: SparkSession, schema: Schema, *, is_running: bool = False) -> DataFrame:
     """Reads all messages of the schema, except those of purged or deleted queues, which are only waiting to be swept.
-    Raises as `Schema.check`."""
+    Raises NoStore, and StoreInUse if a server is using the schema and `is_running` is not set."""
     schema.check(is_running=is_running)
 
     def run(_: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -132,8 +133,8 @@ def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
 
 
 def _list_shards(connection: psycopg.Connection[Any]) -> Iterator[tuple[int, dict[str, int]]]:
-    """Yields each storage id with the columns of its queue, by the rule of `spark_jobs.stores.shards`. Raises
-    NoStore."""
+    """Yields each id under which a queue may store messages, with that queue's `uid` and `generation`. A queue that may
+    have shards counts with all that it could have. Raises NoStore."""
     for name, text in connection.execute("SELECT key, value FROM records WHERE kind = 'queue'"):
         is_wrapped = text.startswith(WRAPPED)
         try:

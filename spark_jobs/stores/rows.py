@@ -1,4 +1,5 @@
-"""What the readers of all stores know of a message's row (`cqs.store.rows`), and what they make of it."""
+"""Defines the row that the audit reads for each stored message (`cqs.store.rows`), whatever the store. It has the
+message's `address` (its id), its queue's `uid` and `generation` (the number of purges), and the `md5` of its body."""
 
 from __future__ import annotations
 
@@ -14,11 +15,11 @@ if TYPE_CHECKING:
 
 ROW_SCHEMA = "address string, uid long, generation long, md5 string"
 GENERATION_BITS = 15
-"""Low bits of a queue's storage ID; its shard's uid is in the bits above."""
+"""Messages are stored under an id that has the generation in so many low bits, and the shard's uid above them."""
 BODY_MD5 = f"nullif(md5(body), '{md5(SEALED_BODY.encode(), usedforsecurity=False).hexdigest()}')"
-"""The digest that the journal has of a message: `body` is its text in UTF-8. NULL if it is encrypted. Valid in the SQL
-of SQLite, PostgreSQL and Spark. A feature that stores bodies in another way changes this, and raises the store's
-version."""
+"""The SQL for the digest that the journal has of a message: `body` is its text in UTF-8. NULL if it is encrypted. Valid
+in the SQL of SQLite, PostgreSQL and Spark. A feature that stores bodies in another way changes this, and raises the
+store's version."""
 
 
 def to_batch(rows: list[dict[str, Any]]) -> pa.RecordBatch:

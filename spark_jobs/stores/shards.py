@@ -1,4 +1,5 @@
-"""Finds the queue of a stored message: its row names only its shard (`cqs.layout`)."""
+"""Finds the queue of each stored message. A message's row names only its shard, one of the parts into which a queue may
+be split. The shard's uid is derived from the queue's (`cqs.layout`)."""
 
 from __future__ import annotations
 
@@ -8,13 +9,13 @@ from pyspark.sql import functions as F
 from cqs.layout import SHARDS_MAX, UID_MASK, UID_STEP
 
 WRAPPED = '{"format"'
-"""How the definition of a queue begins that may have shards."""
+"""The prefix of a stored queue definition that is wrapped with its format number. Only such a queue may have shards."""
 
 
 def assign_to_queues(messages: DataFrame, queues: DataFrame) -> DataFrame:
-    """Returns the messages of existing queues in their present generation, with the `uid` of the queue for that of the
-    shard. `queues`: `uid`, `generation`, `is_wrapped`. A wrapped definition counts with all shards that it could have,
-    as in `cqs.store.definitions`."""
+    """Returns the messages with their queue's `uid` in place of their shard's, and leaves out those that a purge or a
+    queue's deletion has ended. `queues` has the columns `uid`, `generation` (the number of purges) and `is_wrapped`. A
+    wrapped definition counts with all shards that it could have."""
     shard = F.explode(F.sequence(F.lit(0), F.when(F.col("is_wrapped"), SHARDS_MAX - 1).otherwise(0)))
     shards = queues.select("uid", "generation", shard.alias("shard")).select(
         (F.col("uid") + F.col("shard").cast("long") * UID_STEP).bitwiseAND(F.lit(UID_MASK)).alias("shard_uid"),

@@ -1,4 +1,5 @@
-"""Reads the messages of an SQLite store, as rows `address`, `uid`, `generation`, `md5`.
+"""Reads the messages of an SQLite store, so that the audit can compare them with the journal. Each row has a message's
+`address` (its id), its queue's `uid` and `generation` (the number of purges), and the `md5` of its body.
 
 Each Spark task opens the file read-only and reads its own range of IDs. A store in use by a server is refused, unless
 the caller accounts for that (`spark_jobs.stores.live`).

@@ -1,5 +1,6 @@
-"""Keeps a large backlog of waiting messages out of the stream's batches. Their steps are parked in files that
-successive states share, in order of queue and address. A state holds only an index of these files:
+"""Spares the streaming audit from judging a large backlog of waiting messages again in every batch. Their steps (their
+events from the journal) are parked in files, sorted by queue and by address, the message's time-ordered id. The state
+that one batch passes to the next holds only an index of those files:
 
     open steps ── settled, never received ──► backlog/7/part-0, part-1, …       index: a row per file and group
          ▲                                          │
@@ -27,13 +28,14 @@ from spark_jobs.common.staging import aggregate, collect_all
 from spark_jobs.journal.tables import QUEUE, STEPS, sent_at_ms
 
 MESSAGES_A_FILE = 10_000
-"""Fewer are not parked."""
+"""About how many messages a file holds. A smaller backlog is not parked."""
 INDEX = (
     "file string, account string, queue string, uid long, tenant string, run string, shard long, generation long, "
     "is_fifo boolean, is_pool boolean, waiting long, lowest string, highest string, since_ms long, "
     "sequence long, address string, window_ms long"
 )
-"""`sequence` and `address` are those of the group's first message, which stands for the others in checks of order."""
+"""The schema of the index. `sequence` and `address` are those of the group's first message, which stands for the others
+in checks of order."""
 
 
 def can_park(settled_ms: int) -> str:
@@ -57,7 +59,8 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
 
 
 def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list[str]:
-    """Finds the files with a message that the new steps or its queue may change, and those from before windows."""
+    """Finds the files that a batch must take back: those with a message that a new step or an event of its queue may
+    change, and those that an older version indexed without `window_ms`."""
     least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "generation", "window_ms")]
     ranges = aggregate(index, ["file", "uid"], *least, "max(highest) AS highest")
     new = steps.where("is_new").select("uid", "address")

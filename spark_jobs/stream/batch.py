@@ -1,4 +1,8 @@
-"""One batch of the stream: the audit's job (`spark_jobs.checks.judging`) on the new steps and those of open messages.
+"""Runs one batch of the streaming audit, which judges the new events together with those of open messages.
+
+A step is one event from the journal. A message is open until no further step is expected, and is then closed; late
+information reopens it. A window counts the messages that were sent in one minute. Parked messages are a waiting backlog
+that is kept out of the batches.
 
     state n-1: open steps ─┐               ┌─► still open ─► state n
     new events ────────────┼─► judged ─────┼─► closed ─────► the tables, the totals
@@ -128,8 +132,9 @@ class Batch:
         return [Doubt("node", MISSING_NODE, from_ms, until_ms + self.delays.delay_ms)] if until_ms else []
 
     def _find(self, judged: Judged, parked: DataFrame, prior: DataFrame) -> tuple[DataFrame, DataFrame]:
-        """Returns the messages and their findings. A FIFO finding is about two messages, so it stays as it was once the
-        other is closed. While it is undecided and the other is open, its own stays open too."""
+        """Returns the messages and their findings. A FIFO finding is about two messages, the delivered one and the
+        overtaken one. It no longer changes once the overtaken message is closed. While it is undecided and that message
+        is open, the delivered message stays open too."""
         messages, found = judged.messages, judged.select_findings(backlog.select_unfinished(parked))
         if "has_fifo" not in judged.features:
             return messages, materialize(found, f"{self.stage}/findings")

@@ -1,4 +1,5 @@
-"""Where the stream stores its state: a directory for the latest batch, with rows as Parquet and the rest as JSON."""
+"""Stores the state that the streaming audit passes from one batch to the next, and resumes from after a restart. The
+latest batch has a directory, with tables as Parquet and everything else as JSON."""
 
 from __future__ import annotations
 
@@ -25,7 +26,8 @@ _SINCE_VERSION = {"queues": 2, "backlog": 3, "findings": 4, "windows": 4}
 
 @dataclass(frozen=True, slots=True)
 class StateMetadata(Coverage):
-    """Holds the part of the stream's state that is stored as JSON, such as its coverage, offset and ledger."""
+    """Holds the part of the stream's state that is stored as JSON, such as how far the journal is complete, which files
+    were read (`offset`), and the running counts (`ledger`)."""
 
     version: int = VERSION
     offset: Offset = field(default_factory=Offset)
@@ -42,7 +44,7 @@ class StateMetadata(Coverage):
     taken_back: list[str] = field(default_factory=list)
     """The files of the backlog that only earlier states need."""
     replaced: list[str] = field(default_factory=list)
-    """The same of the published tables."""
+    """The files of the published tables that this batch replaces."""
     provisional: list[str] = field(default_factory=list)
     """The published files with the findings of open messages, which the next batch replaces."""
 

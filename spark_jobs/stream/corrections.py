@@ -1,4 +1,6 @@
-"""Reopens closed messages, so that a batch judges them again together with what it has learned.
+"""Lets the streaming audit correct its results when information arrives late. It reopens closed messages, whose results
+seemed final, so that a batch judges them again. A step is one event from the journal, and a settled time is one that
+was already judged. Each cause on the left reopens the messages on the right:
 
     a step of a closed message          that message: a late file, a second delete, a resurrection
     a gap or fault of a settled time    the messages with a finding that it may change
@@ -35,7 +37,8 @@ class Reopened:
     findings: DataFrame
 
     def select_steps(self) -> DataFrame:
-        """Selects their steps. The record that showed one to be missing has been merged with later ones since."""
+        """Selects the messages' steps. It adds a step that says when a missing message was found missing, because the
+        server's record that showed this has since been merged with later records."""
         missing = self.messages.where(f"is_missing AND NOT array_contains(steps.event, '{MISSING}')")
         reminders = missing.selectExpr("address", "uid", f"'{MISSING}' AS event", "missing_ms AS at_ms")
         return union_all(self.messages.selectExpr("inline(steps)"), reminders)

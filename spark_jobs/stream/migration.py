@@ -1,8 +1,8 @@
-"""Opens the state that a stream of any release has left.
+"""Opens the stored state of a streaming audit, and converts it if an earlier release wrote it.
 
-Versions 1 to 3 kept their offset apart, in Spark's checkpoint or in OFFSETS, and had no windows. The messages that they
-had closed stay in the totals, but are in no window and can't be corrected. Nothing old is changed before the first new
-state is complete.
+Versions 1 to 3 kept their offset (the list of files read) apart, in Spark's checkpoint or in OFFSETS, and had no
+windows (the counts by minute of sending). The messages that they had closed stay in the totals, but are in no window
+and can't be corrected. Nothing old is changed before the first new state is complete.
 """
 
 from __future__ import annotations

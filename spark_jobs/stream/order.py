@@ -1,4 +1,8 @@
-"""The order of receives (`spark_jobs.checks.order`), one part at a time, within each shard.
+"""Measures for the streaming audit how far each shard's messages are received out of order, one part of the sequence at
+a time (`spark_jobs.checks.order`).
+
+A message's place is its position among the sends, or among the receives. The mark is the time until which all events
+have arrived, and the delay is how late an event may arrive.
 
     received place   0 1 2 3 4 5 6 7 …
     sent place       1 0│2│5 3 4│6 8 …        a part is counted where the order splits: everything before is smaller,
@@ -28,8 +32,9 @@ PENDING = (
     "account string, queue string, uid long, shard long, sequence long, address string, first_place long, "
     "first_received_ms long"
 )
+"""The schema of the received messages that are not counted yet."""
 FLOORS = "uid long, shard long, floor struct<sequence: long, address: string>"
-"""By shard: the last counted message in the order of sends."""
+"""The schema of each shard's floor, which is its last counted message in the order of sends."""
 
 
 @dataclass(frozen=True, slots=True)

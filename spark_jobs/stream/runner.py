@@ -1,7 +1,7 @@
-"""Runs the stream: lists new files, lets a batch judge them, and publishes the answer.
+"""Runs the streaming audit: lists new journal files, judges them in a batch, and publishes the verdict and figures.
 
-An idle server's files say only that it is alive. Their summaries advance the answer's time without a batch, and they
-are read again with the next one.
+An idle server's files say only that it is alive. Their summaries advance the time that the verdict covers without a
+batch, and they are read again with the next batch.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Finds the files that the stream has not read, in directories or at a `journal_url`.
+"""Finds the journal files that the streaming audit has not read yet. They are in directories, or in the archive to
+which servers upload them (`journal_url`).
 
 Spark's file source would list and remember every file for ever. Here a file is remembered while it is listed, and of a
 `journal_url` only the latest hours are listed:

@@ -1,7 +1,8 @@
-"""The stream's totals of closed messages, by queue, tenant and run.
+"""Keeps the streaming audit's running totals by queue, tenant and test run. They count closed messages, for which no
+further event is expected.
 
-A share is what one tenant or one run has in one queue. It is counted as if it were a queue of its own, under a name
-that no queue can have, so that it needs no state or formula of its own:
+A share consists of the messages of one tenant, or of one run, in one queue. It is counted as if it were a queue of its
+own, under a name that no queue can have, so that it needs no state or formula of its own:
 
     queue orders, uid 7, tenant acme, run r1  ──►  orders, 7    tenant:acme, hash(7, …)    run:r1, hash(7, …)
 

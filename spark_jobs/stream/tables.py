@@ -1,7 +1,7 @@
-"""The Parquet tables that the stream publishes, by hour.
+"""Updates the Parquet tables that the streaming audit publishes, which are partitioned by hour.
 
-A batch writes its files into its own state, and lists the files that they replace. Only a complete state changes the
-tables, in steps that may be repeated, so a crash neither loses nor doubles a row:
+A batch writes its files into its own state (its checkpoint directory), and lists the files that they replace. Only a
+complete state changes the tables, in steps that may be repeated, so a crash neither loses nor doubles a row:
 
     write states/7/new/… ──► complete states/7 ──► remove the replaced files, move the new ones
          a crash: 7 runs again │                       a crash: this step runs again
@@ -40,7 +40,7 @@ class TableChanges:
         return rows.where(~F.col("file").isin(self.replaced)) if self.replaced else rows
 
     def give_up(self, table: str, partitions: Iterable[str], addresses: DataFrame) -> list[str]:
-        """Marks the files with any of these addresses as replaced, and returns them. The caller appends their other
+        """Marks the files that hold any of these messages as replaced, and returns them. The caller appends their other
         rows."""
         rows = self.read(table, "address string", partitions).join(addresses, "address", "left_semi")
         names = [name for (name,) in rows.select("file").distinct().collect()]
