@@ -49,7 +49,8 @@ _log = structlog.get_logger("cqs.console")
 _UNAVAILABLE = (StoreUnavailable, CacheUnavailable, OutcomeUnknown, ServiceUnavailable)
 _COMPILING = web.AppKey("compiling", asyncio.Lock)
 Reserve = Callable[[Hashable], Awaitable[Permit]]
-"""Waits for memory to read a page of messages, in the line of that key. Raises Overloaded."""
+"""A function that waits for enough memory to read a page of messages. Callers with the same key wait in one line. It
+raises Overloaded."""
 
 
 def make_application(console: Console, receive: Receive, reserve: Reserve) -> web.Application:

@@ -49,23 +49,23 @@ class About:
     reports: Path | None = None
     """Directory of audit reports."""
     journal: Path | None = None
-    """Directory of the event journal; None = it is off."""
+    """The directory of the event journal, or None if the journal is off."""
     public_url: str = ""
     is_forwarded_trusted: bool = True
     proxies: tuple[Network, ...] = ()
     """Proxies whose X-Forwarded-* headers are trusted."""
     backends: str = ""
     servers: Servers | None = None
-    """Asks each cache server for its report, by its name; None = there are none."""
+    """Fetches each cache server's report, by the server's name. It is None without cache servers."""
     cache_server: Callable[[Shard], str] = lambda shard: ""
     """The name of the cache server that holds a shard."""
     troubles: Callable[[], Sequence[str]] = tuple
     """The server's current degradations, as the sentences that /ready reports."""
     nodes: Nodes | None = None
-    """Asks which nodes are alive; None = this is the only one."""
+    """Fetches the list of living nodes. It is None if this node is the only one."""
     journal_url: str = ""
     audit_url: str = ""
-    """The port of the streaming audit, which is asked with `metrics_token`; "" = there is none."""
+    """The URL of the streaming audit, which is asked with `metrics_token`, or "" if there is none."""
     metrics_token: str = field(default="", repr=False)
 
     @property

@@ -74,7 +74,7 @@ class RequestContext:
 
     @property
     def is_refresh(self) -> bool:
-        """Returns whether the page itself requested its live part."""
+        """Returns whether an open page's script made this request, to update the part of the page that changes."""
         return self.request.headers.get("HX-Request") == "true"
 
     @property
@@ -189,8 +189,8 @@ class RequestContext:
         return self.links.to(path or self.request.rel_url.raw_path.removeprefix(PREFIX), query)
 
     def page(self, template: str, *, status: int = 200, **values: object) -> web.Response:
-        """Renders the page, or only its live part when the page itself requests it. The header tells the script that it
-        is ours, and not what a proxy answers in our place."""
+        """Renders the page or, for a refresh, only the part that changes. The header X-CQS-Console tells the page's
+        script that the response is the console's, and not a proxy's."""
         everything = {
             **values,
             "context": self,
@@ -216,6 +216,7 @@ class RequestContext:
 
     @property
     def csrf(self) -> str:
+        """Returns the CSRF token that this session's forms must carry."""
         return self.console.sessions.token(self.session)
 
     @property

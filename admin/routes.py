@@ -77,6 +77,7 @@ class Page:
     show: Show
     permission: str | None = VIEW
     reads_messages: bool = False
+    """Whether the handler reads messages, and so must wait for room in the server's memory budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +93,18 @@ class Action:
     permission: str | None = ""
     bytes_max: int = SMALL_BYTES_MAX
     is_logged: bool = True
-    """False for actions that only look: a tester, a preview."""
+    """Whether the action is written to the change log automatically. Previews are not, and logins and logouts write
+    their own lines."""
     reads_messages: bool = False
 
     @property
     def needs(self) -> str | None:
+        """Returns the permission that the action needs, or None if it needs no login."""
         return self.name if self.permission == "" else self.permission
 
 
 LOGIN_BYTES_MAX = 20_000
-"""Unauthenticated clients send it: a user, a password, and an address to continue to."""
+"""The size limit of the login form, which anybody may send. It holds a user, a password, and a URL to continue to."""
 _QUEUE = "/q/{account}/{queue}"
 _TOPIC = "/t/{account}/{topic}"
 _USER = "/users/{user}"

@@ -1,4 +1,5 @@
-"""Drains this node, or puts it back into service, with all its workers; see `cqs.node.drain`."""
+"""Drains this node with all its worker processes, or puts it back into service. A draining node fails `/ready`, so that
+load balancers send requests elsewhere (`cqs.node.drain`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Pauses, resumes and limits a pool's tenants, and purges a tenant or a zone after a typed confirmation."""
+"""Pauses, resumes and limits a pool's tenants, and purges a tenant or a zone after a typed confirmation.
+
+A pool is a queue whose tenants take turns. A zone is one of its message groups, and the zone's tenant is the group id
+up to the first `/`.
+"""
 
 from __future__ import annotations
 

@@ -28,6 +28,7 @@ from ..views.topics import write_fields
 from .undo import schedule
 
 REDRIVE_PAGES_MAX = 110
+"""The most pages of undelivered messages that one request sends again."""
 _FILTER = ("FilterPolicy", "FilterPolicyScope")
 
 
@@ -140,8 +141,8 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def redrive(context: RequestContext, form: Form) -> ActionResult:
-    """Sends the kept copies of the subscription `id` again, or its dead letters if the URL has
-    `source=dead-letters`."""
+    """Sends again the kept copies of the subscription `id`, which are the messages that it could not deliver. If the
+    URL has `source=dead-letters`, it sends the subscription's dead letters instead."""
     topic, subscription = await _find_subscription(context, "GetSubscriptionAttributes")
     recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
     if subscription.is_pending:

@@ -1,12 +1,13 @@
-"""Redrives dead letters: a whole queue with a move task, selected or matching messages with a console job.
+"""Redrives dead letters, which sends them back to be processed again. An SQS move task moves a whole queue, and a
+background job of the console moves selected or matching messages.
 
 A message is sent again before the old one is deleted, so a crash leaves it twice at worst and never loses it. The
 target is its source queue, or a named queue. Messages of a FIFO queue are sent one after the other; if one can't be
 sent, later messages of its group stay too. A job leaves what arrives after its start, or messages that fail again would
 go round in circles.
 
-The permissions are those of the actions that do the same: StartMessageMoveTask with what it needs, or, for a job, those
-of ResendMessage with DeleteOriginal, and of PeekMessages where it looks for the messages itself.
+A move task needs the same permissions as StartMessageMoveTask. A job needs those of ResendMessage with DeleteOriginal,
+and also PeekMessages if it searches for the messages.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _NEEDED = {
     "chosen": ("ResendMessage", "DeleteMessage"),
     "matching": ("PeekMessages", "ResendMessage", "DeleteMessage"),
 }
-"""On the queue itself; sending is checked for each target."""
+"""The permissions that each kind of redrive needs on the dead-letter queue. Sending is checked for each target."""
 BEHIND = "An earlier message of its group could not be sent."
 
 

@@ -22,7 +22,7 @@ Do = Callable[[Engine, Queue], Awaitable[None]]
 FAILURES_SHOWN_MAX = 5
 NAMED_MAX = 3
 CONCURRENCY_MAX = 20
-"""With two data centres each takes seconds."""
+"""How many queues are purged or deleted at a time. With two data centres, each takes seconds."""
 _PAST = {"purge": "purged", "delete": "deleted"}
 
 

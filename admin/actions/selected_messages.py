@@ -1,4 +1,5 @@
-"""Applies an action to selected messages of a queue; see `cqs.service.by_id`."""
+"""Deletes the messages that the user has selected in a queue, or changes when they are visible
+(`cqs.service.by_id`)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Undo: schedules irreversible changes with a delay, cancels them, and restores changed settings.
 
 The change log records a delayed change when it is requested, and again with its outcome: done, failed, cancelled, or
-dropped because the server stopped. A change is held by the worker that accepted it. The other workers of the node reach
-it by RPC; other nodes can't.
+dropped because the server stopped. A change is held by the worker process that accepted it. The other workers of the
+node reach it by RPC; other nodes can't.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ..responses import log, read_back_path
 from ..state.pending import PendingChange
 
 _PENDING, _UNDO = "pending", "undo"
-"""The questions that workers ask each other, with a number."""
+"""The names of the RPCs that describe and undo another worker's change, given its number."""
 _TOO_LATE = "Too late: this was already done or cancelled, or somebody has changed it since."
 _NOT_HERE = f"{_TOO_LATE} Or it is pending on another node; only that node's console can undo it."
 _INTERNAL_ERROR = "The console had an internal error. The server's log has the details."
@@ -64,9 +64,9 @@ def schedule(
     work: Callable[[], Awaitable[Sequence[LogItem]]],
     summarize: Callable[[Sequence[LogItem]], str],
 ) -> list[LogItem]:
-    """Runs the work after the undo delay, logs its result, and shows `summarize` of it on the pages if a part failed.
-    `text` says what will be done, `targets` to what, one line each. Returns the lines to log now. Raises
-    TooManyPendingChanges."""
+    """Runs the work after the undo delay, logs its result, and shows the text from `summarize` on the pages if a part
+    failed. `text` says what will be done, and `targets` has a log line for each thing affected. Returns the lines to
+    log now. Raises TooManyPendingChanges."""
 
     async def do() -> str:
         log_items: Sequence[LogItem] = [one._replace(error=_INTERNAL_ERROR) for one in targets]

@@ -48,8 +48,8 @@ def read_shown(form: Form, now: Mapping[str, str], queue: Queue | None = None) -
 
 
 def find_edits(shown: Mapping[str, str], entered: Mapping[str, str], now: Mapping[str, str], what: str) -> list[str]:
-    """Returns the names whose values are to be saved, or removed if they were not entered. Raises BadInput, which calls
-    the whole `what`, if somebody else has changed one of them too."""
+    """Returns the names whose values are to be saved, or removed if they were not entered. Raises BadInput if somebody
+    else has changed one of them too. `what` names the edited thing in that error, such as "this queue"."""
     edited = [name for name in {**shown, **entered} if entered.get(name) not in (shown.get(name), now.get(name))]
     if any(now.get(name) != shown.get(name) for name in edited):
         raise BadInput(
@@ -60,7 +60,7 @@ def find_edits(shown: Mapping[str, str], entered: Mapping[str, str], now: Mappin
 
 
 def read_edit(form: Form, name: str, now: str, what: str, queue: Queue | None = None) -> str | None:
-    """Returns the new value of a form with one field, or None if there is nothing to save. Raises as `read_shown` and
-    `find_edits`."""
+    """Returns the new value of a form with one field, or None if there is nothing to save. Raises BadInput for a
+    damaged form or a conflicting change, and ServiceUnavailable."""
     entered = form.word(name)
     return entered if find_edits(read_shown(form, {name: now}, queue), {name: entered}, {name: now}, what) else None

@@ -40,7 +40,7 @@ LINE_FORMATS = (
 LINES_MAX = 1_000
 ATTRIBUTE_ROWS = 3
 FORM_BYTES_MAX = 4_500_000
-"""A body of the maximum size with every byte escaped, plus some room."""
+"""The size limit of the form: a body of the maximum size with every byte escaped, plus some room."""
 _LINE_END = re.compile(r"\r\n?|\n")
 
 

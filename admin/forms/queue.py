@@ -31,18 +31,19 @@ PERMISSIONS = (
 )
 TAG_LINES_MAX = 200
 SETTINGS_BYTES_MAX = 1_000_000
-"""The largest tags, twice (as shown and as entered), with every byte escaped."""
+"""The size limit of the form. It fits the largest tags twice (as shown and as entered), with every byte escaped."""
 _QUOTED = r'"(?:[^"\\]|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*"'
 _TAG = re.compile(rf"({_QUOTED}\s*(?==|$)|[^=]*)=?(.*)")
 ENCRYPTIONS = (("managed", "Managed by the server (SSE-SQS)"), ("kms", "A KMS key"), ("none", "Not declared"))
 _COMPOSED = ("is_fifo", "policy", "redrive", "redrive_allow", "kms_key_id", "kms_reuse_s", "is_sse_managed")
-"""These have fields of their own in the templates."""
+"""The settings whose form fields are written out in the templates."""
 _PLAIN = [one for one in ATTRIBUTES.values() if one.field not in _COMPOSED]
 PLAIN = sorted(_PLAIN, key=lambda one: one.kind.unit != SECONDS)
-"""The attributes whose field is made from their row; durations come first."""
+"""The attributes whose form fields are generated from the table of attributes. Durations come first."""
 
 
 def write_hint(one: QueueAttribute) -> str:
+    """Returns the help text of an attribute's field, with its range if it has a unit."""
     low, high, unit = one.kind.low, one.kind.high, one.kind.unit
     span = f"{_shown(low)} to {_shown(high)}" if unit == SECONDS else f"{low:,} to {high:,} {unit}"
     return f"{one.help} {span}." if unit else one.help

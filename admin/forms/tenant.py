@@ -1,4 +1,5 @@
-"""Reads what a pool's pages are about, and converts between a tenant's own limits and their form fields.
+"""Reads the tenant or zone that a page's URL names, and converts between a tenant's own limits and their form fields. A
+zone is a message group of a pool, and its tenant is the group id up to the first `/`.
 
 Tenants and zones are named in the query string, because `..` is a valid name and so is the empty one, which belongs to
 the messages without a group.

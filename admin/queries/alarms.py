@@ -201,7 +201,7 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
 
 
 async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
-    """Returns an alarm for each subscription that can't deliver, or has kept copies."""
+    """Returns an alarm for each subscription that can't deliver, or holds messages that its subscriber has refused."""
     found = []
     for topic, label, problem in await list_troubled(context):
         name, problem = cut(label, LABEL_MAX), problem.removesuffix(".")

@@ -1,4 +1,5 @@
-"""The backlog of one tenant or zone of a pool."""
+"""Reads the backlogs of a pool's tenants and zones: their counts of ready, in-flight and delayed messages. A zone is a
+message group, and its tenant is the group id up to the first `/`."""
 
 from __future__ import annotations
 
@@ -30,8 +31,9 @@ def name_of(selection: Selection) -> str:
 
 
 async def rank_tenants(engine: Engine, queue: Queue, prefix: str) -> tuple[list[Backlog], bool]:
-    """Returns the first RANKED_MAX tenants by name, sorted by their ready messages and then by their others, most
-    first; and whether there are more. Raises as `zones.list_tenants`."""
+    """Reads the first RANKED_MAX tenants by name, and returns their backlogs and whether there are more tenants. The
+    backlogs are sorted by ready messages and then by other messages, most first. Errors of `zones.list_tenants` pass
+    through."""
     found: list[Backlog] = []
     has_more = True
     while has_more and len(found) < RANKED_MAX:

@@ -23,7 +23,7 @@ _TASK = "task "
 _REASON_NAMES = ("error", "errormessage", "error_message", "exception", "reason", "failure", "cause")
 _REASON_MAX, _ERROR_MAX, _COMPARED_MAX = 160, 80, 240
 _NUMBER = re.compile(r"\b(?=[0-9a-fA-F-]*[0-9])[0-9a-fA-F-]+\b")
-"""Also matches parts of IDs."""
+"""Matches the numbers and hexadecimal parts of IDs by which errors of one kind differ."""
 
 
 class Kind(msgspec.Struct, frozen=True, order=True):
@@ -36,6 +36,7 @@ class Kind(msgspec.Struct, frozen=True, order=True):
 
     @property
     def task(self) -> str:
+        """Returns the task's name if the dead letters are background jobs, or else ""."""
         return self.shape.removeprefix(_TASK) if self.shape.startswith(_TASK) else ""
 
     def is_alike(self, source: str, shape: str, error: str) -> bool:

@@ -1,4 +1,5 @@
-"""Reads a queue's home data centre, with a timeout so that a slow store does not block the page."""
+"""Reads a queue's home, the data centre that serves it from its cache. A timeout keeps a slow store from blocking the
+page."""
 
 from __future__ import annotations
 

@@ -31,12 +31,14 @@ class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     text: str = ""
     kind: str = ""
-    """standard, fifo, pool, dead_letter, source; "" = all."""
+    """The kind of queue to list, as a key of KINDS, or "" for all kinds."""
     tag: str = ""
-    """`key` or `key=value`."""
+    """The tag that a listed queue must have, as `key` or `key=value`."""
     is_full_only: bool = False
+    """Whether only queues that hold messages are listed."""
     order: str = "backlog"
     is_up: bool = False
+    """Whether the order is ascending."""
 
     @property
     def is_filtering(self) -> bool:
@@ -154,7 +156,7 @@ def get_counts(engine: Engine, queue: Queue) -> Counts:
 
 
 def get_ring(engine: Engine, queue: Queue) -> Ring | None:
-    """Returns the queue's chart, if it has one."""
+    """Returns the ring buffer of the queue's recent metrics, or None if it has none."""
     stats = engine.metrics.queues.get(queue.key)
     return stats.ring if stats is not None else None
 

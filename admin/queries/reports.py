@@ -42,6 +42,7 @@ READ_BYTES_MAX = 6_000_000
 DRILLS_MAX = 200
 T = TypeVar("T")
 VERDICT_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
+"""The CSS class of each verdict."""
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -163,7 +164,8 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
     changed_ms: int
     is_stream: bool = False
     statement: Statement | None = None
-    """Without its windows, incidents and examples."""
+    """The audit's statement of until when all messages are accounted for, without its windows, incidents and
+    examples."""
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,4 +1,5 @@
-"""A queue's shards, producers and scaling decisions, as far as the viewer may see them."""
+"""Reads what a queue's page shows of its shards, the parts of the queue that can each have their own Redis server. That
+includes the clients that send to them and the autoscaler's decisions, as far as the user may see them."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from ..security.roles import MANAGE
 
 PRODUCERS_SHOWN_MAX = 10
 _ADDRESS = re.compile(r"@[^@#]*(?=#[0-9a-f]{8})")
-"""In the name of a producer (`cqs.api.producers`)."""
+"""Matches the client's network address in the name of a producer (`cqs.api.producers`)."""
 
 
 class Producer(NamedTuple):
@@ -38,12 +39,13 @@ class Shards(NamedTuple):
     status: Status
     producers: list[Producer]
     decisions: list[Decision]
-    """Newest first."""
+    """The autoscaler's decisions, newest first."""
 
 
 async def read_shards(context: RequestContext, queue: Queue) -> Shards | None:
-    """Reads the state of the queue's shards. Returns None, at no cost, if the queue has no layout or its policy denies
-    DescribeShards. As in the change log, only administrators see the addresses of clients. Never raises."""
+    """Reads the state of the queue's shards. Returns None, at no cost, if the queue was never set up for shards or its
+    policy denies DescribeShards. As in the change log, only administrators see the addresses of clients. Never
+    raises."""
     if queue.layout is None or not context.may_on_queue("DescribeShards", queue):
         return None
     status = await shard_status.describe(context.console.engine, queue)

@@ -1,4 +1,5 @@
-"""An audit's statement as the console reads it: checked, since another process wrote it, and judged by its age."""
+"""Parses an audit's statement, which says until when every message is accounted for. The console validates it, since
+another process wrote it, and checks whether it is out of date."""
 
 from __future__ import annotations
 
@@ -7,12 +8,14 @@ import msgspec
 from cqs.statement import Counts, Statement
 
 ENTRIES_MAX = 20_000
-"""Of windows, incidents and examples together; several times what an audit writes."""
+"""The most windows, incidents and examples that a statement may have together. An audit writes far fewer."""
 NUMBER_MAX = 10**17
 STALE_MS = 900_000
-"""Even an idle server finishes a journal file every ten minutes by default."""
+"""The age at which a statement is out of date. Even an idle server finishes a journal file every ten minutes by
+default."""
 STALE_WITH_UPLOADS_MS = 300_000
-"""With a `journal_url`, the audit is normally at most two minutes behind."""
+"""The age at which it is out of date if servers upload their journals (`journal_url`). The audit is then normally at
+most two minutes behind."""
 UNREADABLE = Statement(text="The audit's statement can't be read.", from_ms=0, until_ms=0)
 """Stands for an invalid statement. It accounts for no time, and the audit's other figures still show."""
 

@@ -1,5 +1,9 @@
-"""Topics as the viewer may use them. The API's rules hold, in the server's mode and for administrators too; one who
-sees all accounts acts as a user of the topic's."""
+"""Reads topics and their subscriptions for the viewer, the console's user. The API's access rules apply, to
+administrators too. A viewer who sees all accounts acts as a user of the topic's account.
+
+A copy is the message that one subscription gets of a publish. A kept copy could not be delivered, and waits in an
+internal queue to be sent again.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ from ..context import RequestContext
 from ..forms.queue import may_own
 
 READING = ("GetTopicAttributes", "ListSubscriptionsByTopic", "GetSubscriptionAttributes")
-"""What a topic's pages show."""
+"""The permissions that a viewer needs for a topic's pages."""
 _NAME_BYTES = 100
 
 
@@ -101,7 +105,7 @@ def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscri
 
 def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:
     """Builds the `Recovery` that shows and redrives the subscription's undelivered copies. The viewer acts as a user of
-    the subscriber's account. Raises AccessDenied if they do not see that."""
+    the subscriber's account. Raises AccessDenied if the viewer may not see that account."""
     account, console = _get_account(subscription), context.console
     if not context.viewer.sees(account):
         whose = f"{subscription.endpoint} is not a queue" if subscription.is_queue else "This is not a subscription"

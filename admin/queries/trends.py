@@ -20,12 +20,15 @@ from ..render.formats import duration, number
 from .queue_list import get_counts, get_ring
 
 WINDOWS_S = (120, 600)
-"""The first window with a trend decides. The longer one finds slow growth, and growth in batches."""
+"""The lengths of the recent periods that are searched for a trend. The first window with a trend decides. The longer
+one finds slow growth, and growth in batches."""
 SPAN_S_MIN = 60
 PARTS = 4
+"""The number of parts into which a window is divided, to check that a change is steady."""
 CHANGE_MIN = 10
 NOISE_FACTOR = 6
-"""A change must be this many times the root of the summed squares of the steps against it."""
+"""A change is a trend only if it is this many times the noise. The noise is the root of the summed squares of the steps
+in the opposite direction."""
 
 
 class Trend(msgspec.Struct, frozen=True):

@@ -1,7 +1,7 @@
 """Converts time series to the JSON that the chart script draws. Sums become rates per second; peaks are unchanged.
 
-The series are fixed-size ring buffers in the process's memory, so they start empty after a restart. Only
-`queue_series` queues have them; the others have no charts.
+The series are fixed-size ring buffers in the process's memory, so they start empty after a restart. The setting
+`queue_series` limits how many queues have them; the other queues have no charts.
 """
 
 from __future__ import annotations

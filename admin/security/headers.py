@@ -22,8 +22,8 @@ POLICY = "; ".join(
     )
 )
 REPORT_POLICY = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'self'; sandbox"
-"""For audit reports: pages written by jobs. They may contain styles and embedded pictures, and are otherwise sandboxed:
-no scripts, no forms, no origin."""
+"""The content security policy of audit reports, which Spark jobs write. They may contain styles and embedded pictures,
+and are otherwise sandboxed: no scripts, no forms, no origin."""
 
 _ALWAYS = {
     "X-Content-Type-Options": "nosniff",

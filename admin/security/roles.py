@@ -22,9 +22,11 @@ from cqs.queue import Queue
 from cqs.topic import INTERNAL_ACCOUNTS
 
 VIEW = "ListQueues"
+"""The permission to look at pages, which every role has."""
 MANAGE = "ManageUsers"
 """Permission for what no API caller can do: users, keys, and reading the change log."""
 LOCAL = "local"
+"""The name shown for the anonymous administrator."""
 
 
 class Viewer(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,7 +38,7 @@ class Viewer(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     user_id: str = ""
     is_everywhere: bool = False
-    """May see all accounts."""
+    """Whether the viewer may see all accounts."""
 
     @property
     def name(self) -> str:

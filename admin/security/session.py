@@ -78,8 +78,8 @@ class Sessions:
     def __init__(
         self, secret: bytes, clock: Clock, master: Cipher | None = None, has_older_peer: Callable[[], bool] = bool
     ) -> None:
-        """Derives the keys of cookies and CSRF tokens. Without `master` the key depends on `secret` alone, as it does
-        while an older node may get the cookie."""
+        """Derives the keys of cookies and CSRF tokens. The cookies' key depends on `secret` and on the `master` key. It
+        depends on `secret` alone if there is no master key, or while a node of an older version may get the cookie."""
         self._clock, self._has_older_peer = clock, has_older_peer
         public = _derive_key(secret, b"cookies")
         private = master.derive(b"cookies " + public) if master else []

@@ -21,7 +21,7 @@ from cqs.topic import INTERNAL_ACCOUNTS
 EVENTS_MAX = 200
 WAITING_MAX = 4
 BYTES_MAX = 512_000_000
-"""Bytes of text that are read: some seconds of one thread."""
+"""The most bytes of text that one search reads, which takes a thread some seconds."""
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -97,8 +97,8 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
 
 
 def _get_owner(line: Line) -> str:
-    """Returns the account that the event belongs to. The publish of a kept copy belongs to the account in its topic's
-    ARN."""
+    """Returns the account that the event belongs to. A publish into an internal queue belongs to the account in its
+    topic's ARN."""
     return line.topic.split(":")[4] if line.account in INTERNAL_ACCOUNTS and line.topic else line.account
 
 

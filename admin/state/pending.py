@@ -43,9 +43,9 @@ class PendingChange:
         self.target = ""
         """The target of the change, for the change log: the first of several."""
         self.task: asyncio.Task[None] | None = None
-        """Set while it waits."""
+        """The task that waits out the time for undoing, or None once that time is over."""
         self.queue = ""
-        """The queue of the account whose settings can be restored; "" = the change is not made yet."""
+        """The name of the queue whose settings can be restored, or "" for a delayed change."""
         self.restore: Callable[[], Awaitable[object]] | None = None
         self.dropped: Callable[[], Awaitable[object]] | None = None
         """Called if the server stops before the change is made."""
@@ -73,6 +73,7 @@ class PendingChanges:
 
     @property
     def is_on(self) -> bool:
+        """Returns whether changes can be undone at all."""
         return self._wait_ms > 0
 
     @property

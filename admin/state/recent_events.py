@@ -1,6 +1,7 @@
-"""Recent events on this node, for a message's history and a queue's list of receivers.
+"""Remembers recent events on this node, so that the console can show a message's history and a queue's receivers.
+Messages are identified by their addresses, which are their ids as numbers.
 
-One entry per call, not per message, in a ring of CALLS_MAX: for each send and receive this costs one append. A
+A ring buffer holds the last CALLS_MAX calls, so a send or receive costs one append, however many messages it has. A
 message's history is found by scanning the ring, which happens only when its page is shown. What the ring has dropped,
 and what other nodes did, is in the event journal, if that is on.
 
@@ -29,7 +30,7 @@ from cqs.receipt import Receipt
 
 CALLS_MAX = 50_000
 ADDRESSES_MAX = 200_000
-"""Of all calls in the ring; one import or expiry has hundreds."""
+"""The most addresses that all calls in the ring may hold together. One import or expiry has hundreds."""
 HISTORY_EVENTS_MAX = 16
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
@@ -88,7 +89,7 @@ class RecentEvents(NullListener):
         self._receivers: OrderedDict[int, dict[str, tuple[int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
         self._losses: OrderedDict[int, Loss] = OrderedDict()
-        """By queue, the latest last."""
+        """The expired messages by queue uid, with the latest loss last."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         self._add(EventName.SENT, queue, tuple([message.address for message in messages]))

@@ -23,9 +23,9 @@ from .messages import SCAN_LIMIT, read_state
 
 ROWS_MAX = 5_000
 BYTES_MAX = 20_000_000
-"""Total size of the bodies."""
+"""The limit on the total size of the bodies in one download."""
 PAGES_MAX = 256
-"""Bounds the bytes that a search reads, since those of a page are."""
+"""The most pages that one download scans. A page's bytes are limited, so this bounds the bytes read."""
 _JOB_HEAD = ("task", "reason", "attempt", "traceback")
 _HEAD = ("message_id", "state", "group", "sent", "visible", "receives", "bytes", "sender", "body", *_JOB_HEAD)
 _LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "body", *_JOB_HEAD)

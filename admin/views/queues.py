@@ -41,9 +41,10 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     queue: Queue
     counts: Counts | None
     residency: str
-    """"" = the cache does not respond; "idle" = absent, and taken for empty."""
+    """The queue's state in the cache. It is "" if the cache does not respond, and "idle" if the queue is not in the
+    cache and is taken to be empty."""
     is_dirty: bool
-    """The store answers receives until the cache is repaired."""
+    """Whether the cache has failed to confirm a write. The store then answers receives until the cache is repaired."""
     trend: Trend | None
     in_rate: float
     out_rate: float

@@ -1,7 +1,10 @@
-"""A pool's tenants, a tenant's zones and limits, and the confirmation before either is purged.
+"""Shows a pool's tenants, a tenant's zones and limits, and the confirmation before either is purged. A pool is a queue
+whose tenants take turns. A zone is one of its message groups, and the zone's tenant is the group id up to the first
+`/`.
 
-A page in the order of names asks the cache for its own rows only, so it costs the same with a million zones, and has no
-number. The cache has no order by backlog: for that the tenants are read and sorted, and refreshes share the result.
+A page that is sorted by name asks the cache for its own rows only, so it costs the same with a million zones, and has
+no page number. The cache has no order by backlog: for that the tenants are read and sorted, and refreshes share the
+result.
 """
 
 from __future__ import annotations
@@ -113,7 +116,8 @@ async def _tenant_page(context: RequestContext, refused: Form | None = None, err
 
 
 async def _rank(context: RequestContext, queue: Queue, prefix: str) -> tuple[list[Backlog], bool, int]:
-    """Returns the result of `rank_tenants`, which refreshes share, and the time of the count."""
+    """Returns the tenants' backlogs with the largest first, whether there are more tenants, and the time of the count.
+    Refreshes share the result."""
     engine = context.console.engine
 
     async def count() -> tuple[list[Backlog], bool, int]:

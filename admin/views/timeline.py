@@ -1,6 +1,8 @@
-"""The time line of an audit's statement. The query's `from` and `until` choose a period, whose messages are listed.
+"""Builds the time line of an audit's statement, its summary of what became of all messages. The statement has a verdict
+for each window, the minute or hour in which messages were sent. The URL's `from` and `until` choose a period, whose
+messages are listed.
 
-Counts and incidents cover all accounts, and name none. Messages show only to those who see their account.
+Counts and incidents cover all accounts, and name no account. Messages show only to those who see their account.
 """
 
 from __future__ import annotations

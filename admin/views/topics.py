@@ -1,4 +1,5 @@
-"""The list of topics and a topic's pages. Those with a form are also its `retry`."""
+"""Shows the list of topics and the pages of a topic. A handler that takes `form` and `error` also shows a refused form
+again, with the entered values and the reason."""
 
 from __future__ import annotations
 
@@ -63,8 +64,8 @@ async def show_all(context: RequestContext, form: Form = _EMPTY, error: CqsError
 
 
 async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None) -> web.StreamResponse:
-    """Shows the topic's figures, subscriptions and attributes. Raises as `find_topic`, like the other pages of a
-    topic."""
+    """Shows the topic's figures, subscriptions and attributes. Like the other pages of a topic, it raises NotFound,
+    AccessDenied, and the store's errors."""
     topic, engine = (await find_topic(context, *READING)).topic, context.console.engine
     by_queue = sorted(topic.subscriptions, key=lambda one: one.endpoint)
     rows, pages = paged(by_queue, context.number("page", 1, 1, len(by_queue)), PAGE_SIZE)
@@ -90,7 +91,8 @@ async def show_subscription(
 
 
 async def show_kept(context: RequestContext) -> web.StreamResponse:
-    """Lists the kept copies of the subscription `id`. Also raises what `Recovery` raises."""
+    """Lists the kept copies of the subscription `id`: the messages that it could not deliver, and holds to send again.
+    Errors of `Recovery` pass through."""
     topic = (await find_topic(context, *READING)).topic
     subscription, kept = topic.find_subscription(context.query("id")), None
     if subscription is not None:

@@ -1,4 +1,5 @@
-"""The workers of a pool and their running jobs, from the reports that `cqs.worker_report` describes."""
+"""Shows the workers (`cqs work`) that run a pool's background jobs, and the jobs in progress. The workers send their
+reports as delayed messages to a separate queue (`cqs.worker_report`), which this page peeks at."""
 
 from __future__ import annotations
 
