@@ -58,13 +58,13 @@ class Health(NamedTuple):
 
     trouble: str = ""
     is_fatal: bool = False
-    """Because of `trouble`, nothing can be written at all."""
+    """Whether `trouble` stops all writes."""
     refusals: Sequence[str] = ()
-    """Of hosts that do not let this node in."""
+    """A sentence for each database host that does not let this node in."""
 
 
 class Gauges(NamedTuple):
-    """Holds the quick functions that read a store's metrics. One is None if the store has no such value."""
+    """Holds the quick functions that read a store's metrics. A field is None if the store has no such value."""
 
     size_bytes: Gauge | None = None
     database_bytes: Gauge | None = None
@@ -81,22 +81,22 @@ class Backend(ABC):
     ConfigError for settings that can't be used."""
 
     name: ClassVar[str]
-    """In metrics and pages."""
+    """The store's name in metrics and pages."""
     title: ClassVar[str]
-    """In sentences."""
+    """The store's name as it is written in a sentence."""
     is_durable: ClassVar[bool] = True
     is_shared: ClassVar[bool] = False
     """Several servers and commands can reach the data at once, so all need the same master key."""
     is_local: ClassVar[bool] = True
     """`store` is a `LocalStore`."""
     store: Store
-    """Not opened yet; it can be opened once."""
+    """The store itself, not opened yet. It can be opened once."""
     location: str
     """Where the data is, for display; "" = nowhere."""
     election: Election | None = None
-    """Where only one of several servers may serve at a time."""
+    """The election that chooses the active server, if only one of several may serve at a time."""
     mark: ServedMark | None = None
-    """Where the store is not in the data directory, and outlasts the process."""
+    """The local file that reveals a vanished store. Only a durable store outside the data directory has one."""
 
     def __init__(self, config: Config, clock: Clock) -> None:
         self._config, self._clock = config, clock
@@ -104,12 +104,13 @@ class Backend(ABC):
         """The clock that takes the place of the machine's on all servers, once the election is open."""
 
     def begin_term(self) -> Backend:
-        """Returns the same backend with a store that lasts for the term that was just won."""
+        """Returns the same backend with a new store for the term that was just won. A term is the time for which this
+        server is the active one of a pair."""
         return self
 
     async def rehearse_term(self) -> Identities:
-        """Does with the store what the beginning of a term does, and changes nothing. Raises StoreUnavailable,
-        OutcomeUnknown."""
+        """Tests that this standby could take over, without changing the store. Returns the users and keys that it read.
+        Raises StoreUnavailable, OutcomeUnknown."""
         return (await self.read_catalog()).identities
 
     # For a server, once the store is open. Only coroutines make calls, and raise StoreUnavailable.
@@ -126,20 +127,23 @@ class Backend(ABC):
         return None
 
     def build_scans(self) -> StoreScans:
+        """Returns the special scans and reads that this kind of store offers."""
         return StoreScans()
 
     def report(self) -> StoreReport:
+        """Describes the store's hosts, files or servers, as they are known now."""
         return StoreReport()
 
     def list_loops(self) -> Sequence[Loop]:
-        """Returns what a server must run to keep `report` and the gauges current."""
+        """Returns the background loops that a server must run to keep `report` and the gauges current."""
         return ()
 
     def check_health(self) -> Health:
         return Health()
 
     def poll_failure(self) -> bool:
-        """Returns whether writes fail, or have failed since the last call. For one caller."""
+        """Returns whether writes fail, or have failed since the last call. Only one caller may poll, since a call can
+        clear the failure."""
         return self.check_health().is_fatal
 
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:

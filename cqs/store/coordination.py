@@ -1,4 +1,8 @@
-"""What the nodes of a cluster agree on through the store: membership, leadership, cache servers, homes, dirty marks.
+"""The contract by which the nodes of a cluster coordinate through the store.
+
+They share heartbeats, leaderships, the list of Redis servers, announcements of changes, and each shard's home, which is
+the data centre that serves it. They also leave marks: a dirty mark says that the cache may be wrong about some
+messages, and an activity mark says that a queue gets new messages.
 
     beat ──► nodes                              lead ──► one holder per name, until its lease ends
     mark_dirty ──► dirty_marks ──► repaired     take_home: conditional, epoch + 1
@@ -23,7 +27,8 @@ from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerList
 
 PERIOD_MS = 300_000
-"""Activity marks are kept by period: the time divided by this. All versions must agree on it."""
+"""The length of the periods by which activity marks are kept. A period's number is the time divided by this. All
+versions must agree on it."""
 _PURGE_EVERY = 1_024
 """Expired leases leave memory once in so many new ones."""
 
@@ -43,21 +48,24 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     """The version of the program."""
     features: tuple[str, ...] = ()
-    """The names of those that its version knows (`cqs.features`)."""
+    """The names of the stored features that the node's version knows (`cqs.features`)."""
     lost: tuple[str, ...] = ()
     """The Redis servers that this node can't reach."""
     servers: str = ""
     """The `text` of the list of Redis servers that the node uses; "" = it uses none."""
     revision: int = 0
-    """Of that list. The node serves no shard from a place that this revision has changed."""
+    """The revision of the node's list of Redis servers. The node serves no shard from a place that this revision has
+    changed."""
     configuration: str = ""
-    """Identifies the list in its settings; "" = it has none, has left, or is of an older version."""
+    """Identifies the list of Redis servers in the node's settings. It is "" if the node has no list, has left, or is of
+    an older version."""
     run_ids: dict[str, str] = {}
-    """Which server it reached last by each name of that list."""
+    """The run id of the Redis server that the node last reached under each listed name."""
     private_cache: str = ""
     """Identifies its cache if only its own workers share it; "" = it uses shared Redis servers, or is older."""
     load: Report | None = None
-    """On queues with a layout; None = not measured yet, or by an older version."""
+    """The load that the node has measured on sharded queues. It is None before the first measurement, and from an older
+    version."""
 
     @property
     def incarnation(self) -> str:
@@ -149,7 +157,7 @@ class Coordination(Protocol):
         before."""
 
     async def replace_server_list(self, servers: ServerList) -> bool:
-        """Stores the list if it is the next revision; whether it was."""
+        """Stores the list if it is the next revision; returns whether it was stored."""
 
     async def home(self, queue_uid: int, shard: int) -> Home | None:
         """Returns the shard's home, or None if no data centre has served it yet."""
@@ -158,10 +166,10 @@ class Coordination(Protocol):
         """Returns the shard's home as `home` does, but asks every data centre if deletes must reach them all."""
 
     async def take_home(self, queue_uid: int, shard: int, known: Home | None) -> Home | None:
-        """Makes this data centre the home, if the home is still `known`; otherwise None."""
+        """Makes this data centre the home, and returns the new home. Returns None if the home is no longer `known`."""
 
     async def mark_dirty(self, mark: DirtyMark, datacenter: str = "") -> None:
-        """Marks it for the nodes of that data centre, "" = this one. Durable when it returns."""
+        """Stores the dirty mark for the nodes of that data centre, "" = this one. Durable when it returns."""
 
     async def dirty_marks(self) -> list[DirtyMark]:
         """Returns all marks of this data centre."""

@@ -1,4 +1,4 @@
-"""The damage that the reads of a store have met. `cqs.coherence.damaged` reports it."""
+"""Records which stored messages a store's reads have found damaged. `cqs.coherence.damaged` reports them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cqs.errors import StoreUnavailable
 REMEMBERED_MAX = 10_000
 
 Place = tuple[int, int]
-"""A storage id and an address."""
+"""Identifies a message by its queue's storage id and its own id, the address."""
 
 
 class Damaged(StoreUnavailable):
@@ -24,7 +24,7 @@ class Damage:
         self._places: dict[Place, None] = {}
         self._lock = threading.Lock()
         self.of_file = ""
-        """Why a read of anything else failed for damage, as a sentence."""
+        """The error of the last read that met damage outside a message's contents, as a sentence."""
 
     def __contains__(self, place: Place) -> bool:
         return place in self._places

@@ -1,5 +1,8 @@
-"""Deduplication windows and sequence numbers of FIFO queues, in memory. The durable backends write confirmed claims
-together with their messages, and load them again at start.
+"""Deduplicates and numbers the sends to FIFO queues, in memory, for a store that one node owns.
+
+A send first claims its deduplication id, which reserves the id for its message's address (the message's own id). The
+window is the time for which later sends with that deduplication id count as duplicates. Durable backends write claims
+together with their messages, and load them again at start. A deduplication id passes through these states:
 
                       claim (the id is free)           append is durable
           unknown ─────────────────────────► pending ────────────────────► confirmed ──► unknown (the window ends)
@@ -12,8 +15,8 @@ together with their messages, and load them again at start.
 A claim of a pending id waits. If a call could wait for one id while holding another, two batches could deadlock; so a
 call first waits until none of its ids is pending elsewhere, and then takes all of them in one step.
 
-Windows are measured by a time that stands still while the clock is set back. By the clock itself, ids used while it was
-a day ahead would swallow the sends of a day, and all later windows would be kept behind theirs.
+Windows are measured by a time that never goes back, even if the clock is set back. By the clock itself, ids used while
+it was a day ahead would swallow the sends of a day, and all later windows would be kept behind theirs.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Claim, Expired, Held, Key, Wanted
 
 SEQUENCE_MS_SHIFT = 20
+"""A sequence number is at least the time in ms, shifted left by this many bits."""
 EXPIRED_BATCH_MAX = 256
 
 
@@ -40,7 +44,7 @@ class _Pending(Struct):
     held: Held
     is_doubtful: bool = False
     append_ended: asyncio.Event | None = None
-    """Exists while other claims wait for this one."""
+    """The event on which other claims of the same id wait. It exists only while some do."""
 
     def wake(self) -> None:
         """Wakes the claims that wait for this one. Call it when the claim is confirmed, released or in doubt."""
@@ -70,8 +74,9 @@ class Claims:
         return len(self._confirmed) + len(self._pending)
 
     async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
-        """Claims deduplication ids and sequence numbers, as `LocalStore.claim_all` describes. Raises what `find_stored`
-        raises, having claimed nothing."""
+        """Returns a claim for each request: a new sequence number, or the first message's if the deduplication id is
+        taken. Waits while another send's claim of an id is pending. Passes on an error of `find_stored`, having claimed
+        nothing."""
         while (blocker := self._blocker(parts)) is not None:
             if blocker.is_doubtful:
                 await self._resolve(blocker)

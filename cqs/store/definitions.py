@@ -1,4 +1,7 @@
-"""Records as JSON in the rows of a durable store, readable by people, by Spark and by other versions of the program.
+"""Encodes and decodes definitions: the JSON in which a durable store keeps a queue, a user or a similar record.
+
+People, Spark and other versions of the program read this JSON. What happens to an unreadable record depends on what the
+caller asked for:
 
     a list        unreadable records are logged and left out, so that one bad row stops no node's loop
     one by name   Unreadable, which names the record, so that nobody takes it for missing and creates it again
@@ -49,8 +52,8 @@ def decode_queue(text: str) -> Queue:
 
 
 def list_storage_ids(rows: Iterable[Sequence[Any]]) -> set[int]:
-    """Returns every storage id that is no garbage, from rows of uid, generation and definition. A definition that is
-    not plain may be unreadable, so it counts with all shards that it could have."""
+    """Returns the ids under which existing queues store messages, from rows of uid, generation and definition. A
+    definition that is not of format 1 may be unreadable, so it counts with all shards that it could have."""
     return {
         derive_uid(uid, shard) << GENERATION_BITS | (generation or 0)
         for uid, generation, text in rows

@@ -20,12 +20,12 @@ class StandbyHealth(NamedTuple):
     """Holds what a standby has learned by rehearsing a takeover; texts are sentences."""
 
     is_proved: bool = False
-    """It worked, and in time. Only then does the server count as a standby."""
+    """Whether the rehearsal worked, and in time. Only then does the server count as a standby."""
     failure: str = ""
-    """Why it did not work. The server does not take over then."""
+    """Why the rehearsal failed. The server does not take over then."""
     trouble: str = ""
     began_ms: int = 0
-    """By the shared clock."""
+    """When the rehearsal began, by the clock that the servers share."""
 
 
 class Election(Protocol):
@@ -33,18 +33,20 @@ class Election(Protocol):
     `open` raises for a store that fails; the others put that into `refusal`."""
 
     health: StandbyHealth
-    """For the standby to set. A term resets it."""
+    """The result of this standby's last rehearsal. The standby sets it, and a new term resets it."""
     is_leaving: bool
-    """For a server that stops to set: it begins no more terms."""
+    """Whether this server is stopping, and so begins no more terms. The server sets it."""
     is_idle: bool
+    """Whether this server is active but gets no calls. The server sets it, and the others see it."""
     is_wanted: bool
-    """Both are for the server to set, and reach the others in its `PairServer`."""
+    """Whether this standby gets calls but can't reach the idle active server. The server sets it, and the others see
+    it."""
     hand_over_requested: asyncio.Event
-    """For anybody to set during a term. The server then resigns, and leaves the next term to a standby."""
+    """Asks this server to resign, and to leave the next term to a standby. Anybody may set it during a term."""
 
     @property
     def servers(self) -> Sequence[PairServer]:
-        """The live ones by name, this one included, as last read."""
+        """The live servers by name, this one included, as last read."""
 
     @property
     def renewed_s(self) -> float:
@@ -66,8 +68,8 @@ class Election(Protocol):
     def is_store_reached(self) -> bool: ...
 
     def watch_term(self) -> Callable[[], str]:
-        """Returns a cheap function that returns a refusal whenever the present term is over or its lease has lapsed, so
-        that calls in progress must deliver nothing; else ""."""
+        """Returns a cheap function that checks the present term. The function returns a reason if that term is over or
+        its lease has lapsed, and otherwise "". Calls in progress must deliver nothing while there is a reason."""
 
     async def open(self, me: PairServer) -> None:
         """Prepares the store, announces this server, and reads the others. Raises StoreUnavailable."""

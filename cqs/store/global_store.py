@@ -1,5 +1,5 @@
-"""What it takes to reconcile data centres after a partition (`cqs.service.datacenters.reconciliation`): a log of the
-changes of queues, and calls that involve a quorum of every data centre."""
+"""The contract for reconciling data centres after a network partition (`cqs.service.datacenters.reconciliation`). It
+offers a log of the changes of queues, and calls that involve a quorum of every data centre."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ class QueueChange(msgspec.Struct, frozen=True, kw_only=True):
     deletion; otherwise both leave out the tenants whose limits stay the same. Nodes of other versions read it."""
 
     id: int
-    """Random, below 2**60."""
+    """The change's random id, below 2**60."""
     datacenter: str
     at_ms: int
     before: Queue | None
     after: Queue | None
     is_destructive: bool = False
-    """A purge or a deletion."""
+    """Whether the change is a purge or a deletion."""
     is_intent: bool = False
-    """It is under way, or its outcome is not known."""
+    """Whether the change is under way, or its outcome is unknown."""
     is_shared: bool = False
     """All data centres had the change and its announcement before it was acknowledged."""
 
@@ -42,8 +42,9 @@ class QueueChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GlobalStore(Protocol):
-    """Reads and writes across all data centres, in order to reconcile them. Calls raise as those of a `Store`. All but
-    the first two fail while a data centre is unreachable. What a read returns is in every data centre afterwards."""
+    """Reads and writes across all data centres, in order to reconcile them. Calls raise StoreUnavailable or
+    OutcomeUnknown. All but `add_change` and `remove_change` fail while a data centre is unreachable. What a read
+    returns is in every data centre afterwards."""
 
     async def add_change(self, change: QueueChange) -> None:
         """Logs a change of a queue, durably in this data centre."""
@@ -62,14 +63,14 @@ class GlobalStore(Protocol):
         messages."""
 
     async def announce(self, news: Announcement) -> None:
-        """Publishes a change to the nodes of all data centres, as `Coordination.announce` does."""
+        """Publishes a change to the nodes of all data centres."""
 
     def scan(self, queue: Queue, start: int, end: int = ids.END) -> AsyncIterator[list[Stored]]:
-        """Yields pages of messages as `MessageStore.scan` does, but without leases and whatever their age. `start` is
-        above 0."""
+        """Yields, in pages and in order, the messages with start ≤ address < end, whatever their age. They have neither
+        bodies nor leases. `start` is above 0."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """Reads messages by address from all data centres, as `MessageStore.read` does from one."""
+        """Returns the whole messages that exist at these addresses in any data centre, in the requested order."""
 
     async def list_data_key_ids(self) -> set[str]:
         """Returns the ids of the keys that encrypt messages (`cqs.auth.key_ring`)."""

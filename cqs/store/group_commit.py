@@ -80,6 +80,7 @@ class CommitStats:
     took_max_ns: int = 0
 
     def count(self, jobs: int, failures: int, waited_ns: int, took_ns: int) -> None:
+        """Records one commit."""
         self.commits += 1
         self.jobs += jobs
         self.failures += failures
@@ -108,8 +109,8 @@ class GroupCommit(Generic[Job, Result]):
     ) -> None:
         self.tally = CommitStats()
         self.observers: list[Callable[[int, int, int], None]] = []
-        """Called after each commit with its number of jobs, how long the first one waited, and the time from the
-        thread or process switch to the results (ns)."""
+        """Functions that are called after each commit. They get its number of jobs, how long the first job waited, and
+        how long the executor took (ns)."""
         self._executor = executor
         self._jobs_max = jobs_max
         self._commit_weight_max = commit_weight_max

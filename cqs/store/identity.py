@@ -1,9 +1,10 @@
 """Storage of accounts, users and access keys: the contract, and the backend in memory.
 
 Records are few, change rarely and are read as a whole: nodes keep a copy and poll `identities_version` each second.
-Writes are conditional: version 0 only if the record does not exist, any other only over the version before it (of the
-same user, in case the name was reused). So nobody accidentally undoes a change they have not seen. As everywhere in the
-store, calls raise `StoreUnavailable` or `OutcomeUnknown`; the effects of calls that returned survive `kill -9`.
+Writes are conditional. Version 0 is written only if the record does not exist. Any other version replaces only the one
+before it, and only for the same user, in case the name was reused. So nobody accidentally undoes a change they have not
+seen. As everywhere in the store, calls raise `StoreUnavailable` or `OutcomeUnknown`; the effects of calls that returned
+survive `kill -9`.
 """
 
 from __future__ import annotations
@@ -41,14 +42,16 @@ class IdentityStore(Protocol):
         """Creates or updates an access key. Returns False unless `may_replace` holds and the user exists."""
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
-        """Writes these, at least one, in one step. False unless `identities_version` is still `version`. That can miss
-        another data centre's change, so a store that has several also checks each user's own version."""
+        """Writes one or more records in one step. Returns False unless `identities_version` is still `version`. That
+        check can miss another data centre's change, so a store with several data centres also checks each user's own
+        version."""
 
     async def read_key_usage(self) -> dict[str, int]:
         """Returns when each key was last used, in ms, by its id."""
 
     async def save_key_usage(self, times: dict[str, int | None]) -> None:
-        """Writes these, at least one; None deletes. It has no condition, and leaves `identities_version` alone."""
+        """Stores when one or more keys were last used, by key id. A time of None deletes the entry. The write has no
+        condition, and leaves `identities_version` alone."""
 
     async def drop_user(self, name: str, account: str = "") -> bool:
         """Removes the user and all their keys in one step; False when there is no such user."""

@@ -1,5 +1,10 @@
 """The contract of the durable store: messages (add and remove only), FIFO claims, leases, and the catalogue.
 
+A message is stored under its address, a time-ordered number that is also its id. A claim reserves a deduplication id
+for one message during the deduplication window. A lease records a receive. The catalogue holds the definitions of
+queues. A storage id names one shard of a queue between two purges, and a row is one of the partitions over which a
+store spreads that shard.
+
 Every backend passes the suite in `tests/contract/store`. The effects of calls that returned survive `kill -9` at
 any instant. Every call raises `StoreUnavailable` when nothing was done, or `OutcomeUnknown` when a write may or may not
 have happened; never a driver's error. All writes are idempotent by address, so a retry is always safe.
@@ -141,7 +146,7 @@ class MessageStore(Protocol):
         leases."""
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Returns those of the rows that may hold messages, found by one look at all of them; in the worst case all."""
+        """Returns the given rows that may hold messages, after one look at all of them. It may include empty rows."""
 
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
@@ -170,11 +175,12 @@ class MessageStore(Protocol):
 
     @property
     def damage(self) -> Damage:
-        """What its reads have met."""
+        """The record of the damaged messages that reads have met."""
 
     @property
     def rows(self) -> int:
-        """Number of rows of a queue (CQS: 100)."""
+        """The number of partitions over which a shard's messages are spread: 100 by default in Cassandra, otherwise
+        1."""
 
     @property
     def reads_confirm(self) -> bool:
@@ -183,7 +189,9 @@ class MessageStore(Protocol):
 
 
 LEASE_SOON_MS = 15
+"""How long `lease_soon` may buffer a lease before writing it."""
 LATE_MS_MAX = 30_000
+"""A message is late if it is stored more than this long after the time in its address."""
 READ_AT_ONCE = 16
 
 
@@ -205,10 +213,10 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     source: QueueName
     source_arn: str
     source_uid: int = 0
-    """A queue created later under the same name is another one; 0 = not known, any."""
+    """The uid of the source queue, which tells it from a later queue of the same name. 0 matches any queue."""
     target_arn: str = ""
     allowed_arns: frozenset[str] | None = None
-    """If a restricted user started it: the only queues that it may send to."""
+    """The only queues that the task may send to, if a restricted user started it."""
     rate_max: int = 0
     """Messages per second; 0 = as fast as possible."""
     status: MoveStatus = MoveStatus.RUNNING
@@ -258,7 +266,8 @@ class Catalog(Protocol):
         """Returns a short text that records the progress of long work, such as an import; "" if there is none."""
 
     async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
-        """Creates (`old` is ""), changes or deletes (`new` is "") it. False if it is not `old`. The two differ."""
+        """Creates (`old` is ""), changes or deletes (`new` is "") a checkpoint. Returns False if its text is not `old`.
+        `old` and `new` must differ."""
 
 
 MOVE_TASKS_KEPT = 10
@@ -304,11 +313,11 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     damaged_identities: int = 0
     """The records of users and keys that can't be read."""
     replaced: Identities | None = None
-    """Those of the backup that this one replaces."""
+    """The users and keys of the earlier backup that this one replaces."""
 
 
 MessageCheck = Callable[[Identities], Callable[[int, Message], bool]]
-"""Given the keys of a copy, returns what tells whether a message with this storage id can be decrypted."""
+"""Takes the keys in a backup, and returns a function that tells whether a message of a storage id can be decrypted."""
 
 
 class Backups(Protocol):
@@ -415,17 +424,19 @@ class PairServer(msgspec.Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...] = ()
     """URLs at which the other servers may reach it."""
     peer_key: bytes = b""
-    """Who has it may pass calls on to this server; empty = it takes none. Random for each process."""
+    """The secret that lets another server forward calls to this one. It is random for each process, and empty if the
+    server takes no forwarded calls."""
     key_sample: bytes = b""
-    """Nothing, encrypted with its master key; empty = it was given none."""
+    """An empty text, encrypted with the server's master key, so that others can check theirs. It is empty if the server
+    was given no key."""
     settings: dict[str, str] = {}
-    """Those that should be the same on all, as values or digests."""
+    """The settings that should be the same on all servers, as values or digests."""
     trouble: str = ""
     """What it knows to be wrong with itself, as a sentence."""
     is_fit: bool = True
     """It could take over; if it is active, it can serve."""
     rehearsed_ms: int | None = None
-    """When its last rehearsal began; None = its version makes none."""
+    """When the server last began to rehearse a takeover; None if its version does not rehearse."""
     is_idle: bool = False
     """It is active but gets no calls, and would hand over to a server that is wanted."""
     is_wanted: bool = False
@@ -454,7 +465,7 @@ class StoreReport(msgspec.Struct, frozen=True, kw_only=True):
     is_unreplicated: bool = False
     """A failover of the database could lose acknowledged writes."""
     repair: RepairStatus | None = None
-    """None = this kind of store is not repaired."""
+    """The status of the last repair of the replicas; None if this kind of store is not repaired."""
 
     @property
     def lost(self) -> list[StoreHost]:
@@ -463,7 +474,8 @@ class StoreReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Key = tuple[int, str, str]
-"""Storage id (a purge ends all windows, as in SQS), scope, deduplication id."""
+"""Identifies a deduplication window by storage id, scope and deduplication id. A purge changes the storage id, and so
+ends all windows, as in SQS."""
 
 
 class Held(msgspec.Struct, frozen=True, gc=False):
@@ -475,8 +487,8 @@ class Held(msgspec.Struct, frozen=True, gc=False):
 
 
 class Expired(NamedTuple):
-    """Lists expired windows, by their first message, and the last sequence of each of their queues that still exists,
-    which must be remembered."""
+    """Lists expired deduplication windows by the addresses of their messages. `sequences` has, by uid, the last
+    sequence number of each of their queues that still exists. The store must remember these numbers."""
 
     addresses: list[int]
     sequences: dict[int, int]

@@ -1,5 +1,6 @@
-"""Buffers leases that nobody waits for, and writes them together after LEASE_SOON_MS. If a consumer deletes its message
-within that time, the lease costs no write at all, since the delete removes it from the buffer."""
+"""Buffers leases, the records of until when received messages are hidden, if nobody waits for their write. They are
+written together after LEASE_SOON_MS. If a consumer deletes its message within that time, the lease costs no write at
+all, since the delete removes it from the buffer."""
 
 from __future__ import annotations
 
@@ -41,8 +42,8 @@ class LeaseBuffer:
                 self._pending.pop(address, None)
 
     def overtake(self, leases: Sequence[Lease]) -> None:
-        """Drops the buffered leases that these, which are being written now, supersede. One with a higher receive
-        number stays."""
+        """Drops the buffered leases of messages whose new leases the caller is writing now. A buffered lease with a
+        higher receive number stays."""
         for lease in leases:
             known = self._pending.get(lease.address)
             if known is not None and known.receive_number <= lease.receive_number:

@@ -1,7 +1,8 @@
 """The in-memory store: dictionaries that implement `cqs.store.interface` exactly, for `--in-memory` and tests.
 
-Nothing here waits for a disk, so each call is one step of the event loop, except a claim, which may wait for another
-send's append as in every backend. The contents survive `close` and `open`, so that tests can restart a server on them.
+Nothing here waits for a disk, so each call is one step of the event loop, except the claim of a deduplication id, which
+may wait for another send's append as in every backend. The contents survive `close` and `open`, so that tests can
+restart a server on them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`scan_oldest` for the stores that keep each shard's messages in one index."""
+"""Finds each queue's oldest message, for the stores that keep a shard's messages in one ordered index."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from cqs.store.interface import Store
 
 
 async def scan_heads(store: Store, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
-    """Reads the head of each shard that has messages."""
+    """Yields the uid of each queue that has messages, with its lowest address (a message's time-ordered id) in any
+    shard. `starts` pairs each queue with the address from which to look."""
     listed = await store.list_nonempty()
     nonempty = None if listed is None else set(listed)
     for queue, start in starts:

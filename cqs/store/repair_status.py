@@ -1,4 +1,8 @@
-"""When a store's replicas were last made to agree, and what that means: one verdict for doctor, metrics and console."""
+"""Judges whether Cassandra was repaired recently enough, for the doctor, the metrics and the console.
+
+A repair makes the replicas agree. It must complete within a table's gc_grace, the time for which Cassandra remembers
+deletes, or deleted data can come back.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,8 @@ import msgspec
 from cqs.util.finding import Level
 
 DUE_SHARE = 0.75
-"""Of gc_grace. Rounds start every half of it, and the last quarter is the time that one may take."""
+"""The share of gc_grace after which a repair is overdue. Rounds of repairs start every half of gc_grace, and a round
+may take a quarter."""
 
 
 class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +43,8 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
         return math.inf if self.since_ms is None else max(0, now_ms - self.since_ms) / 1_000
 
     def assess(self, now_ms: int) -> Level:
+        """Returns ERROR if gc_grace has run out, WARNING if the repair is overdue or its time is unknown, and otherwise
+        OK."""
         age_s = self.measure_age_s(now_ms)
         if age_s > self.grace_s:
             return Level.ERROR

@@ -1,4 +1,7 @@
-"""Converts a message to a row of a durable store's table `messages`, and back. Shared by all of them.
+"""Converts a message to a row of the table `messages`, and back, for all durable stores.
+
+The message's id, its address, is split in two: `id` holds the time and a counter, and `tail` the rest. `queue` is the
+storage id, which names one shard of a queue between two purges.
 
     id ║ queue ║ tail ║ sequence ║ sent_ms ║ visible_ms ║ grp ║ checksum ║ meta ║ body
                                   NULL when it is             CRC-32 of all   msgpack map of what differs
@@ -25,7 +28,8 @@ COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, 
 Row = tuple[int, int, int, int, int | None, int, str | None, int, bytes | None, bytes]
 
 decode_text = partial(str, encoding="utf-8", errors="replace")
-"""For a driver, so that a damaged group fails the checksum of its row, and not the whole query."""
+"""Decodes a text column for a driver, and replaces invalid bytes. A damaged group then fails its row's checksum, and
+not the whole query."""
 
 _HEAD = struct.Struct("<qqqqqq")
 
@@ -112,8 +116,8 @@ def describe(
     group: str | None,
     *lease: Any,
 ) -> Stored:
-    """Builds a `Stored` from a row's columns without the contents, followed by those of its lease. The first of these
-    is None if there is no lease."""
+    """Builds a `Stored` from a row's columns without the contents, followed by those of its lease. The lease's first
+    column is None if there is no lease."""
     address = ids.pack(key, tail)
     return Stored(
         address,

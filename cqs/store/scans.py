@@ -1,4 +1,4 @@
-"""The scans and reads that only some stores need, or have.
+"""The optional scans and reads that only some stores provide, with defaults for the others.
 
 In a replicated store a write can arrive late, or reach only some replicas. A store that one node owns has neither case,
 so the defaults find nothing more and confirm every message.
@@ -20,7 +20,8 @@ ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
 
 
 class DeepScan(Protocol):
-    """Yields a queue's messages in pages, without trusting its low-water marks."""
+    """Yields a queue's messages in pages, also those below its low-water marks, the points at which ordinary scans
+    begin."""
 
     def __call__(self, queue: Queue, /, *, end: int = ids.END) -> AsyncIterator[list[Stored]]: ...
 
@@ -44,13 +45,15 @@ class StoreScans:
     """Holds the functions that find the messages which an ordinary read misses, and that rule out those in doubt."""
 
     deep_scan: DeepScan = _scan_nothing
-    """All messages of a queue in the store; when repeated, also those that came in below its low-water marks."""
+    """Yields all of a queue's stored messages. When repeated, it also finds those that arrived below the low-water
+    marks."""
     filter_confirmed: FilterConfirmed = _confirm_all
-    """Which of a FIFO queue's messages found in the store may be delivered. One in doubt may not, until it is decided
-    that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
+    """Returns which of a FIFO queue's stored messages may be delivered. A message whose send had an unknown outcome may
+    not, until it is decided that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
     read_underreplicated: ReadUnderreplicated = _read_nothing
-    """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
+    """Returns messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
     scan_in_flight: Callable[[Queue, int], AsyncIterator[list[Stored]]] | None = None
-    """The messages that are in flight at a time (ms). None = the store finds them no faster than all others."""
+    """Yields the messages that are in flight at a time (ms). It is None if the store finds them no faster than all
+    others."""
     incremental_scan: DeepScan | None = None
     """A deep scan that may leave out what this node's earlier ones have found. None = the store has no such scan."""

@@ -24,8 +24,8 @@ class StoreLost(StoreUnavailable):
 
 
 class ServedMark:
-    """Remembers, in a local file, which store on other machines this server has served. Each place has a mark of its
-    own, so that a server can be given another store."""
+    """Remembers, in a local file, which store on other machines this server has served. Each `place`, the description
+    of a store's location, has a mark of its own, so that a server can be given another store."""
 
     def __init__(self, folder: Path, place: str) -> None:
         self._place, self._path = place, folder / f"served-{_digest(place.encode())[:12]}"

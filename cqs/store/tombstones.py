@@ -1,4 +1,4 @@
-"""Recently deleted addresses, so that a delete wins over a later append of the same address.
+"""Remembers the addresses (ids) of recently deleted messages, so that a late retry of a send can't store one again.
 
 A send whose outcome was unknown is retried under the same address, and the retry may arrive after the message was
 received and deleted. The row is gone by then, so only memory can tell. Two sets take turns: the young one fills up and
@@ -20,7 +20,7 @@ class Tombstones:
         self._young: set[int] = set()
         self._old: set[int] = set()
         self._highest = 0
-        """New addresses are above it, and need no look-up."""
+        """The highest deleted address. New addresses are above it, and need no look-up."""
 
     def __contains__(self, address: int) -> bool:
         return address <= self._highest and (address in self._young or address in self._old)

@@ -1,4 +1,4 @@
-"""Converts a topic to rows of a durable store's table `topics`, and back. Shared by all of them.
+"""Converts a topic to rows of the table `topics`, and back, for all durable stores.
 
     account ║ name ║ subscription ║ version ║ definition
     …         orders  ''            8137…     JSON of the topic, without its subscriptions
@@ -6,8 +6,9 @@
 
 So a new subscription is two small writes, however many the topic has.
 
-A subscription that is no queue's is wrapped as `{"format": 2, "subscription": …}`. Version 0.2.0 would take it for a
-missing queue and drop its copies; this way it can't read the topic, and its publishes fail.
+A subscription whose endpoint is not a queue, such as a webhook, is wrapped as `{"format": 2, "subscription": …}`.
+Version 0.2.0 would take it for a missing queue and drop its copies; this way it can't read the topic, and its publishes
+fail.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ _topics, _subscriptions = Definitions(Topic), Definitions(Subscription, _decode_
 
 
 def encode(topic: Topic) -> str:
+    """Returns the topic's JSON, without its subscriptions."""
     return msgspec.json.encode(replace(topic, subscriptions=())).decode()
 
 

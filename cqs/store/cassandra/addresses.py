@@ -1,4 +1,7 @@
-"""A message's address as the columns of its row, and the write timestamps of its statements.
+"""Converts a message's address, its time-ordered id, to Cassandra's key columns and write timestamps.
+
+`row` is one of the partitions over which a queue is spread. `at` orders the messages in it by time, and `incarnation`
+identifies the process that made the address.
 
     queue_id, row  │  at = milliseconds (42), counter (20)  │  incarnation (50)
     partition key  │  clustering, in order of time          │  clustering
@@ -20,10 +23,11 @@ END_AT = 1 << 62
 """Greater than any `at`."""
 TTL_S_MIN = 60
 TTL_S_MAX = 2 * RETENTION_S_MAX
-"""A row outlives any retention, so that an expired message can still be dead-lettered, also after an outage."""
+"""The TTL of a new message. It outlasts any retention, so that an expired message can still be dead-lettered, also
+after an outage."""
 
 Place = tuple[int, int]
-"""(at, incarnation)"""
+"""A message's position in its partition: `at` and `incarnation`."""
 
 
 def split_address(address: int) -> Place:

@@ -1,10 +1,11 @@
-"""Reads messages with their bodies by address, within a budget of bytes in flight.
+"""Reads messages with their bodies from Cassandra by address (their id), within a budget of bytes in flight.
 
 A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
 begins at the largest size, rises at once and falls slowly. A query is sized when its turn comes, so if a queue's
 messages suddenly grow, only the queries already in flight are too large: 48 messages at most, by ESTIMATE_MIN.
 
-If a queue's last answer had large messages, its reads wait for the congestion window, in turns with large writes.
+If a queue's last answer had large messages, its reads take turns with large writes in the congestion window, a budget
+that shrinks when Cassandra is slow.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ IN_FLIGHT_BYTES_MAX = 6 << 20
 QUERY_BYTES_MAX = MESSAGE_SIZE_MAX
 QUERY_BODIES_MAX = 16
 QUERIES_AT_ONCE = 16
-"""Of one call."""
+"""The maximum number of concurrent queries of one call."""
 ESTIMATE_MIN = QUERY_BYTES_MAX // QUERY_BODIES_MAX
 DECAY = 0.9
-"""Of the estimate, with each message that is smaller."""
+"""The factor by which the estimated size falls with each message that is smaller."""
 WAIT_S_MAX = 5.0
 QUEUES_MAX = 20_000
 
@@ -42,7 +43,8 @@ class BodyReader:
         self._now_s = now_s
         self._session = session
         self._budgets = defaultdict[str, ByteBudget](partial(ByteBudget, IN_FLIGHT_BYTES_MAX, now_s))
-        """By profile: the rare reads of all replicas wait for a node that hangs, and must not hold up the others."""
+        """A budget for each of the driver's execution profiles. The rare reads of all replicas wait for a node that
+        hangs, and must not hold up the others."""
         self._estimates: OrderedDict[int, int] = OrderedDict()
         self._large: set[int] = set()
 

@@ -1,11 +1,12 @@
-"""Queues, dropped names and move tasks. Each queue is a partition of its own and changes only by conditional writes.
+"""Stores queues, recently deleted queue names and move tasks in Cassandra. Each queue is a partition of its own and
+changes only by conditional writes.
 
 A queue's row holds its definition as JSON, for people and for Spark; the other columns are those used in conditions.
 
 A write of unknown outcome may be accepted but not committed. Reads do not see it, and the queue's next change, days
 later perhaps, completes it: a purge would then take all that was sent since. So `find` settles such a write first.
 
-Move tasks: one partition per source queue, newest first. Written only by the node that leads the task. They end by
+Move tasks have one partition per source queue, newest first. Only the node that leads a task writes it. Tasks end by
 TTL, including those of deleted queues. Reads stop before the tombstones of older tasks.
 """
 
@@ -29,6 +30,7 @@ from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
 
 _encode = msgspec.json.Encoder().encode
 DROPS_MAX = 10
+"""How often a deletion is tried while others keep changing the queue."""
 _log = structlog.get_logger("cqs.store")
 
 
@@ -132,6 +134,7 @@ class Catalog:
             _log.warning("dropped_queue_not_noted", queue=queue.name, reason=str(error))
 
     async def dropped_ms(self, key: QueueName) -> int:
+        """Returns when a queue of this name was deleted, or 0 if none was within DROPPED_KEPT_MS."""
         rows = whole(await self._session.read(cql.DROPPED_MS, (key.account, key.name)))
         dropped_ms = int(rows[0][0]) if rows else 0
         return dropped_ms if dropped_ms > self._clock.now_ms() - DROPPED_KEPT_MS else 0

@@ -19,14 +19,17 @@ from cqs.util.plural import counted, plural
 from cqs.util.resolver import Unresolved
 
 COPIES_MIN = 3
-"""With three, one may be lost and the other two still form a quorum."""
+"""The lowest replication factor without a warning. With three, one replica may be lost and the other two still form a
+quorum."""
 VERSION_MIN = (4, 1)
-"""The first with Paxos v2."""
+"""The oldest supported version of Cassandra, which is the first with Paxos v2."""
 NAMED_MAX = 3
+"""How many nodes or statements a finding names."""
 STOCK_TOMBSTONES_MAX = 100_000
-"""In a partition, before Cassandra 4.1 logs a warning. 5.0 has no such default."""
+"""How many tombstones a partition may have, by default, before Cassandra 4.1 logs a warning. 5.0 has no such
+default."""
 CLAIM_TOMBSTONES, LEASE_TOMBSTONES = 6, 4
-"""What a row of `claims` or `leases` leaves when it expires: one for each cell, and one for the row."""
+"""The tombstones that a row of `claims` or `leases` leaves when it expires: one for each cell, and one for the row."""
 _GUARDRAIL = re.compile(r"Guardrail (\w+) violated")
 _DURABLE = ("group", "batch")
 
@@ -134,7 +137,7 @@ def assess_repair(status: RepairStatus, options: Options, now_ms: int) -> Findin
 
 
 def assess_cluster(part: str, options: Options, found: ProbeResult) -> list[Finding]:
-    """Returns the findings from this look: first each node that has a problem, then the cluster as a whole."""
+    """Returns the findings of a probe: first each node that has a problem, then the cluster as a whole."""
     wrong = [*_versions(found), *_datacenter(part, options, found), *_keyspace(part, options, found)]
     versions = ", ".join(sorted({node.version for node in found.nodes if node.version}))
     count, answered = counted(len(found.nodes), "node"), sum(not node.problem for node in found.nodes)

@@ -1,5 +1,8 @@
 """The earlier of two clocks, this node's and the store's, for decisions that must not be made too early.
 
+One such decision moves a mark, the time from which all nodes read a row (a partition of a queue). By the node's clock
+alone, this could happen:
+
     a node whose clock jumped an hour ahead reads an empty row: "below an hour from now there is nothing"
     all nodes read rows from that mark on, and for an hour nobody sees what is sent
 

@@ -1,12 +1,15 @@
-"""`Coordination` in tables: heartbeats and leases end by TTL; leaderships, homes and the list of cache servers change
-by conditional writes.
+"""Lets the nodes of a cluster coordinate through Cassandra's tables.
 
-Writes that are not stamped by the store carry their node's clock. So no node or life of a node overwrites what another
-one wrote: each life has its own heartbeat row and marks. A mark is removed with a stamp that is a minute ahead, so
-that a write still under way does not bring it back, or with the stamp it was read with, if that is later.
+Heartbeats and the leases of leaders end by TTL. Conditional writes change leaderships, the list of cache servers, and
+homes (the data centre that serves each shard). A dirty mark says that the cache may be wrong about some messages.
 
-News is read by the minute: the current one and those since the last look. Rows have the server's own timestamps, so
-nodes remember which announcements they have read, rather than a point in time.
+Writes that are not stamped by the store carry their node's clock. So no run of a node overwrites what another run
+wrote: each has its own heartbeat row and marks. A mark is removed with a stamp that is a minute ahead, so that a write
+still under way does not bring it back, or with the stamp it was read with, if that is later.
+
+Announcements of changes are in the table `news`, with a partition for each minute. A node reads the current minute and
+those since its last look. Rows have the server's own timestamps, so nodes remember which announcements they have read,
+rather than a point in time.
 """
 
 from __future__ import annotations
@@ -32,15 +35,17 @@ from cqs.store.definitions import Definitions
 
 MINUTE_MS = 60_000
 LOOK_BACK_MINUTES = 1
-"""Nodes' clocks differ by less than this."""
+"""How many more minutes of announcements are read on either side. Nodes' clocks differ by less than this."""
 MINUTES_MAX = 60
 REMOVAL_AHEAD_MS = 60_000
-"""More than clocks differ, and less than Cassandra's guardrail maximum_timestamp is commonly set to."""
+"""How far a removal's timestamp is ahead. That is more than clocks differ, and less than Cassandra's guardrail
+maximum_timestamp is commonly set to."""
 RENEWED_KEPT = 16
 PROBES = 16
 """Partitions that are read to find out whether any of them has its quorum."""
 _ACTIVE, _ACTIVE_TTL_S = "active in", 3 * PERIOD_MS // 1_000
-"""A period's partition is read for two periods, so no read meets an expired mark."""
+"""The key prefix and the TTL of the marks that say which queues got messages in a period. A period's partition is read
+for two periods, so no read meets an expired mark."""
 _encode = msgspec.json.Encoder().encode
 
 
@@ -91,7 +96,7 @@ class CassandraCoordination:
 
     @property
     def _digest_key(self) -> str:
-        """A partition of its own, which older versions never read."""
+        """The key of the heartbeats' digest: a partition of its own, which older versions never read."""
         return f"digest of {self.datacenter}"
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:

@@ -1,8 +1,12 @@
-"""Decides which ranges of a queue a deep scan reads.
+"""Plans deep scans, the repeated background reads that also find the messages which ordinary scans of a queue miss.
+
+A queue is spread over partitions, called rows, in which `at` orders messages by time. An ordinary scan begins at each
+row's low-water mark, to skip the tombstones of deleted messages.
 
 A deep scan does not trust the low-water marks, since a message can get below one unannounced: replicated late by
 another data centre, by a hint or by a repair, or written by a node that was paused. It reads what is new since the last
-one, and the places where that one found messages. To find late writes it also looks back, past FEW tombstones at most:
+deep scan, and the places where that scan found messages. To find late writes it also looks back, past FEW tombstones at
+most:
 
     once in    1   2    4    8   16   32   64 minutes, and in a node's first deep scan of the queue
     back by    4   8   16   32   64  128   to the oldest message that the TTL could keep
@@ -14,8 +18,8 @@ queue is one with more tombstones than that. There each range is read again only
        each day        192 min       24 min    3 min  90 s  new
 
 A message is then found at the next of these ages, or shortly before its retention ends. The progress in a busy queue is
-stored, so that the next leader goes on from there. In any queue, the return of a host and the end of a repair have
-the ranges that they concern read again (rescans.py).
+stored, so that the next leader goes on from there. In any queue, the affected ranges are read again when a host returns
+or a repair ends (rescans.py).
 
 Messages that were found among many tombstones are looked up by address from then on (survivors.py).
 
@@ -53,12 +57,13 @@ FULL_MINUTES = 64
 FEW = 100
 """So many tombstones of a row may be read again by every scan."""
 AGES_MS = (90_000, 3 * MINUTE_MS, 24 * MINUTE_MS, 192 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
-"""The first two are for a replica that restarts. The fourth comes after the three hours that hints are kept."""
+"""The ages at which a range of a busy queue is read again. The first two are for a replica that restarts. The fourth
+comes after the three hours that hints are kept."""
 _BEGAN_ROW = -1
-"""In place of a row in the stored progress: its value is `began_ms`."""
+"""The row number under which the stored progress keeps `began_ms`."""
 
 Range = tuple[int, int]
-"""From one `at` to before another."""
+"""A range of `at`, with its start and without its end."""
 
 
 class Progress(NamedTuple):

@@ -36,7 +36,8 @@ from cqs.topic import Topic
 
 NODES_AT_ONCE = 8
 BEHIND_MS_MAX = 86_400_000
-"""A lease that ends is recorded with the time at which it began, which may be over twelve hours ago."""
+"""The age of the earliest timestamp that is tried. A lease that ends is recorded with the time at which it began, which
+may be over twelve hours ago."""
 BODY_BYTES_MAX = (1 << 20) + 1_024
 """The largest message, with room for what encryption adds."""
 _ESCAPE_BYTES, _ENVELOPE_BYTES = 6, 8_192

@@ -1,11 +1,13 @@
-"""Deletes what purges and deleted queues leave behind: whole partitions, one by one in the background.
+"""Deletes the messages of purged and deleted queues from Cassandra, one whole partition (row) at a time, in the
+background.
 
-The storage id is recorded first, so that another start can continue where a killed node stopped. Nobody reads these
-partitions any more, and their messages would end by TTL anyway: this frees the space days earlier, at one tombstone per
-row.
+The storage id, under which the queue kept these messages, is recorded first, so that another start can continue where a
+killed node stopped. Nobody reads these partitions any more, and their messages would end by TTL anyway: this frees the
+space days earlier, at one tombstone per row.
 
 The tombstones cover everything up to LATE_MS from now. With several data centres they cover only what was sent before
-the purge or deletion: one that is cut off goes on sending to the storage id, and those messages are moved later.
+the purge or deletion: a data centre that is cut off goes on sending to the storage id, and those messages are moved
+later.
 """
 
 from __future__ import annotations
@@ -43,6 +45,7 @@ class GarbageCollector:
         self._clock = clock
         self._rows = rows
         self.has_remote_senders = False
+        """Whether other data centres may be sending to the same queues."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def sweep(self, storage_id: int, *, is_queue_gone: bool = False) -> None:
@@ -67,7 +70,7 @@ class GarbageCollector:
                 self._start(storage_id, since_ms, storage_id >> GENERATION_BITS not in uids)
 
     async def rest(self) -> None:
-        """Returns when no work is left."""
+        """Waits until all running deletions have ended."""
         while self._tasks:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 

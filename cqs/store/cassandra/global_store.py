@@ -1,8 +1,8 @@
-"""`GlobalStore` by EACH_QUORUM. A read at that level repairs the replicas that it finds behind, so nothing here waits
-for hints or for a repair.
+"""Reads and writes with a quorum in every data centre (EACH_QUORUM), to reconcile them after a network partition. A
+read at that level repairs the replicas that it finds behind, so nothing here waits for hints or for a repair.
 
-Changes of queues are rows of `news` without a TTL. Their partitions have negative numbers in place of minutes, and
-there are several, since each change leaves two tombstones.
+Changes of queues are logged without a TTL in `news`, the table that keeps announcements by minute. Their partitions
+have negative numbers in place of minutes, and there are several, since each change leaves two tombstones.
 """
 
 from __future__ import annotations

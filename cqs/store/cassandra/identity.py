@@ -4,7 +4,7 @@ read what the change depends on ──► IF version is still the one read: vers
      ▲                                                    │
      └──────────────────── another change was first ◄─────┘
 
-The condition holds within one data centre. Parted ones merge row by row, the version too
+The condition holds within one data centre. After a network partition, data centres merge row by row, the version too
 (`cqs.service.datacenters.identities`), and users field by field (`user_edits`).
 """
 
@@ -30,11 +30,13 @@ from cqs.store.definitions import Definitions
 from cqs.store.identity import KEY_USAGE, Record, is_user_of, locate, may_replace
 
 REALM = "cluster"
+"""The key of the partition that holds all identities."""
 USAGE_REALM = "usage"
-"""A partition of its own, since its writes have no condition."""
+"""The key of the partition that says when keys were last used. It is separate, since its writes have no condition."""
 ATTEMPTS_MAX = 20
 _Versioned = Account | User | AccessKey
 Plan = Callable[[], Awaitable[Sequence[Write] | None]]
+"""Reads the current records, and returns the writes of a change, or None if its condition does not hold."""
 _encode = msgspec.json.Encoder().encode
 
 
@@ -76,8 +78,8 @@ class CassandraIdentities:
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
     async def _read_users(self) -> dict[str, StoredUser]:
-        """Returns all users with their edits, by name and with the users in order. Edits are read last, since one older
-        than its user's row would undo it."""
+        """Returns all users by name and in order, with their edits, the rows that record changes of single fields.
+        Edits are read last, since one older than its user's row would undo it."""
         rows = self._users.all(_named(whole(await self._read_all("user"))))
         edits: defaultdict[str, list[UserEdit]] = defaultdict(list)
         for one in self._edits.all(_named(await self._read_all(user_edits.KIND))):

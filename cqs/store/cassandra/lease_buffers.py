@@ -1,4 +1,5 @@
-"""Write-behind for leases that no caller waits for: collected by queue, and written some milliseconds later."""
+"""Collects by queue the leases that no caller waits for, and writes them to Cassandra some milliseconds later. A lease
+records until when a received message is hidden."""
 
 from __future__ import annotations
 
@@ -42,7 +43,8 @@ class LeaseBuffers:
             buffer.discard(addresses)
 
     def overtake(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """Drops the buffered leases that these, which are being written now, supersede."""
+        """Drops the buffered leases of messages whose new leases the caller is writing now, unless the buffered ones
+        are of a later receive."""
         buffer = self._buffers.get(storage_id)
         if buffer is not None:
             buffer.overtake(leases)

@@ -1,8 +1,11 @@
-"""Current leases of this process, kept in memory until they expire.
+"""Preserves the receive counts of messages whose visibility timeouts run out.
+
+A lease records a receive and its count, but its row in Cassandra ends soon after the timeout. So this process keeps its
+leases in memory, by the minute in which they expire.
 
 Most messages are deleted before that, and then nothing has to be written. When a minute has ended, the messages of the
 remaining leases are looked up together (another node may have deleted them), and the leases of those that still exist
-are written to `receives`.
+are written to the table `receives`, where they last as long as their messages. This is called settling the minute.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from cqs.store.interface import Lease
 from cqs.util.tasks import report_failure
 
 KEPT_MAX = 100_000
-"""Leases, 0.4 kB each; beyond this number they are written at once."""
+"""The maximum number of leases in memory, at 0.4 kB each. Further ones are written at once."""
 GRACE_MS = 2_000
 LOOK_S = 5.0
 SETTLED_AT_ONCE = 1_000

@@ -1,4 +1,5 @@
-"""Leases: what was received, until when it is hidden, and how often that has happened.
+"""Stores and finds leases in Cassandra. A lease records that a message was received, until when it is hidden, and how
+often that has happened. Two tables hold them, `leases` and `receives`:
 
     lease, unexpired ──► leases, by queue and minute of expiry ─────────────────────┐ read: the unexpired minutes
               │                     (ends by TTL)                                   ├──► the newest of a message
@@ -19,8 +20,8 @@ the lease cache's are:
     exists: writes "m until 1:30"                                      the newest of m has expired: m is delivered
                                                                        again while its consumer keeps extending it
 
-When a node is killed, the receives of the leases in its lease cache are no longer counted if the cache is lost as well,
-and refilled more than a few minutes after those leases expired.
+A node that is killed loses its lease cache, the leases that wait in its memory. Their receives are then no longer
+counted if Redis is lost as well, and is refilled more than a few minutes after those leases expired.
 """
 
 from __future__ import annotations
@@ -48,10 +49,11 @@ MINUTE_MS = 60_000
 LEASE_KEPT_MS = 600_000
 LOOK_BACK_MINUTES = 3
 PRUNE_EVERY = 16
+"""A message's earlier rows in `receives` are deleted once in so many receives."""
 RANGE_ROWS_MIN = 16
 RANGES_AT_ONCE = 16
 READS_AT_ONCE = 500
-"""Leases of 12 hours are spread over 720 minutes."""
+"""The maximum number of concurrent reads of one `find`. Leases of 12 hours are spread over 720 minutes."""
 MINUTES_NOTED_MAX = 50_000
 
 
@@ -117,8 +119,9 @@ class Leases:
         return [replace(one, handed_us=self._handed_us) for one in leases]
 
     async def write(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """Stores current and ended leases, each in its table, and returns once that is durable. Raises as `together`,
-        for which an empty write would count as done."""
+        """Stores current and ended leases, each in its table, and returns once that is durable. Raises StoreUnavailable
+        if nothing was written, and otherwise OutcomeUnknown. An empty write is left out, since it would count as a part
+        that succeeded."""
         now_ms, writes = self._clock.now_ms(), []
         if living := [one for one in leases if one.hidden_until_ms > now_ms]:
             writes.append(self._write_living(storage_id, living, now_ms))

@@ -1,5 +1,8 @@
 """Low-water marks: where a row's messages begin, so that reads do not scan the tombstones before them.
 
+A row is one of the partitions over which a queue is spread. A mark is a value of `at`, the column that orders a row by
+the time in each message's address (its id).
+
     row  ░░░░░░░░ tombstones ░░░░░░░░│        · · ██ ██    ███ █ ███          ▓▓▓▓▓▓▓▓ trail
                                      mark         first living                now
 
@@ -122,8 +125,8 @@ class LowWaterMarks:
         return at_of_ms(self._time.now_ms() - TRAIL_MS)
 
     def learn(self, queue: Queue, row: int, first_at: int, limit_at: int) -> None:
-        """Advances the row's mark after a read from the floor on found no message below `first_at`. `limit_at`: the
-        `limit` when it began, since a long read reflects the present only in what it read last."""
+        """Advances the row's mark after a read from the floor on found no message below `first_at`. `limit_at` is what
+        `limit` returned when that read began, since a long read reflects the present only in what it read last."""
         at = min(first_at, limit_at)
         known = self._of(queue.storage_id)
         if at <= known.marks.get(row, 0):
@@ -200,7 +203,7 @@ class LowWaterMarks:
             self._advancing.discard((queue.storage_id, row))
 
     async def rest(self) -> None:
-        """Returns when no background work is left."""
+        """Waits until all background reads and writes have ended."""
         while self._tasks:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 

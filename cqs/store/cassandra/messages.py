@@ -1,7 +1,9 @@
-"""Messages in their rows: added, removed, and read by address.
+"""Inserts, deletes and reads messages in Cassandra by address. An address is a message's time-ordered id, and names its
+row, one of the partitions over which a queue is spread. A confirmation records that a FIFO message was stored, and
+outlasts its deletion.
 
-Reads by address need no mark: each is one seek. A message with a wrong checksum is left out and logged: it is never
-delivered, and its neighbours are not affected.
+A read by address is one seek. A message with a wrong checksum is left out and logged: it is never delivered, and its
+neighbours are not affected.
 """
 
 from __future__ import annotations
@@ -36,7 +38,8 @@ from cqs.store.interface import LATE_MS_MAX, Stored
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
 DELETE_AGE_MS_MAX = 60_000
-"""Of a delete's timestamp: a ring may refuse old ones, and any after the insert's has the same effect."""
+"""The maximum age of a delete's timestamp. A ring may refuse old timestamps, and any after the insert's has the same
+effect."""
 _log = structlog.get_logger("cqs.store")
 
 
@@ -53,8 +56,8 @@ class Messages:
 
     async def append(self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0) -> None:
         """Stores the messages, and returns once that is durable. `confirmed_s`: how many seconds to keep the proof that
-        these were stored; 0 writes none. Messages that have become late on the way, as when this process was paused,
-        are recorded as such too."""
+        these were stored; 0 writes none. A message that is stored long after its address was made, as when this process
+        was paused, is also recorded as late, so that scans find it."""
         addresses, began_ms = [message.address for message in messages], self._clock.now_ms()
         await self._marks.expect_late(storage_id, addresses)
         now_ms = self._clock.now_ms()

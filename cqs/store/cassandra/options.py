@@ -23,13 +23,16 @@ class Options:
     password: str = field(default="", repr=False)
     tls: ssl.SSLContext | None = None
     tls_name: str = ""
-    """The name in every node's certificate; "" = the one by which it is in `hosts`, or else its address."""
+    """The name in every node's certificate. If it is "", a certificate must have the node's name in `hosts`, or else
+    its IP address."""
     connect_ms: int = 5_000
-    """For the first connection to a host."""
+    """The timeout of the first connection to a host."""
     request_ms: int = 3_000
-    """For one attempt; requests that are safe to repeat get two, and less time while half of the hosts are down."""
+    """The timeout of one attempt. Requests that are safe to repeat get two, and less time while half of the hosts are
+    down."""
     rows: int = 100
-    """Partitions per queue. Addresses contain the row, so this may be raised later, but lowered only for new queues."""
+    """The number of partitions, called rows, of each queue. A message's id contains its row, so this may be raised
+    later, but lowered only for new queues."""
 
     @property
     def place(self) -> str:

@@ -57,8 +57,8 @@ class ProbeResult:
     """Holds what a probe found out about a ring and its keyspace. `replication`: of the keyspace, as Cassandra reports
     it; None when there is no such keyspace. `schema_problem`: why a server would not start on it, "" if it would.
     `unread`: why the schema can't be read, so that its state is unknown; "" if it can. `outstanding`: the statements
-    that `cqs schema apply` would run, if the version is right. `has_topics`: False if their table is missing, which is
-    not among those. `repair`: None without a usable schema."""
+    that `cqs schema apply` would run, if the version is right. `has_topics`: False if the table of topics is missing,
+    which `outstanding` does not list. `repair`: None without a usable schema."""
 
     nodes: list[NodeProbe]
     replication: Mapping[str, str] | None
@@ -70,7 +70,7 @@ class ProbeResult:
 
 
 async def look(options: Options, clock: Clock) -> ProbeResult:
-    """Asks any node that answers, and through it all others. Raises StoreUnavailable."""
+    """Probes the ring's nodes and the keyspace. Any node that answers leads to all others. Raises StoreUnavailable."""
     link = ClusterConnection(replace(options, datacenter=""), reaches_all=True)
     await link.connect()
     try:

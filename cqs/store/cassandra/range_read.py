@@ -1,7 +1,8 @@
-"""Reads a range of a row in order, past any tombstones.
+"""Reads a range of a row in order, past any tombstones. A row is one of a queue's partitions in Cassandra, and its
+column `at` orders the messages by time.
 
-Each read ends where tombstones.py advises. One that meets too many tombstones all the same fails, and so may one that
-takes too long. That means neither "empty" nor "broken":
+Each read ends before it is expected to meet too many tombstones (tombstones.py). A read that meets too many tombstones
+all the same fails, and so may one that takes too long. That means neither "empty" nor "broken":
 
     from ├──────────────────────── everything ────────────────────────────┤   fails
          ├──── an eighth ────┤                                                works: continue from its end

@@ -36,10 +36,10 @@ from cqs.store.cassandra.statements import Row
 from cqs.store.repair_status import RepairStatus
 
 TABLES = ("messages", "identities", "queues", "topics")
-"""Those in which a row that comes back does harm."""
+"""The tables whose repairs are checked: those in which a deleted row does harm if it comes back."""
 PAGE_ROWS = 1_000
 PAGES_MAX = 50
-"""For one table."""
+"""The maximum number of pages of history that are read for one table."""
 COMMANDS_AT_ONCE = 20
 AHEAD_MS_MAX = 60_000
 """A record from further in the future was written by a wrong clock, and proves nothing."""

@@ -1,7 +1,8 @@
-"""Keeps every node informed of the last repair, while only one of a data centre reads Cassandra's records.
+"""Tells every node when Cassandra's replicas were last repaired. Only one node of a data centre reads Cassandra's
+records.
 
-The result is a checkpoint. The node that first finds it old claims the next reading by a conditional write. That needs
-no leader, which might be of a version that does not read.
+It shares the result as a checkpoint, a short named text in the store. The node that first finds it old claims the next
+reading by a conditional write. That needs no leader, which might be of a version that does not read.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The schedule of rescans: ranges that deep scans read again because writes may have been replicated into them.
+"""Schedules rescans: ranges of time whose messages are read again, because Cassandra may have replicated writes into
+them late. They are part of the deep scans by which the leader's sweep looks for messages that the cache lacks.
 
     a host is away   ├──────────┤ it returns, and hints are replayed for some time
     rescans of     ├──────────────┤ ▒▒        ▒▒                   ▒▒      at once, after 15 and after 45 minutes
@@ -8,7 +9,7 @@
 
 Each rescan is spread over a slot of time, so that it does not hold up a pass of the sweep for long. Hosts that return
 within one slot share their rescans. Every node keeps a schedule in memory, since any may become the leader. What a node
-did not witness is left to the next repair, and to the ages of deep_scan.py.
+did not witness is left to the next repair, and to deep_scan.py, which reads each range again at fixed ages.
 """
 
 from __future__ import annotations
@@ -57,8 +58,8 @@ class Rescans:
             self._observe_repair(report.repair, slot_ms)
 
     def list_due(self, created_ms: int, last_ms: int, now_ms: int) -> list[tuple[int, int]]:
-        """Returns the ranges of `at` that became due between the two times, for a queue that was created at
-        `created_ms`."""
+        """Returns the ranges of the time column `at` that became due between the two times, for a queue that was
+        created at `created_ms`."""
         ranges = []
         for (due_ms, end_ms), start_ms in self._starts_ms.items():
             start_at = at_of_ms(max(start_ms, max(created_ms, due_ms - TTL_S_MAX * 1_000) - TRAIL_MS))

@@ -1,4 +1,8 @@
-"""Reads a queue's rows in order, without contents: the head of one row, or all rows merged by address.
+"""Lists a queue's messages in Cassandra, oldest first and without contents: the first of one row, or all rows merged.
+
+A row is one of the partitions over which a queue is spread. An address is a message's time-ordered id, and `at` is its
+time as a column. A row's low-water mark is the `at` from which reads begin, to skip tombstones. Late arrivals, which
+may be stored below the mark, are listed separately.
 
     100 rows ──20 a query──► where each begins ──► a page of the 8 that are furthest behind ──► what no row can precede
 
@@ -40,8 +44,8 @@ from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
 
 SCAN_AT_ONCE = 8
-"""Pages of all scans together. More would take every read thread of Cassandra when many shards are filled. Heartbeats
-would then wait behind them until the node's lease ends, and with it all its fills."""
+"""How many pages all scans together may read at once. More would take every read thread of Cassandra when many shards
+are filled. Heartbeats would then wait behind them until the node's lease ends, and with it all its fills."""
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
@@ -135,7 +139,8 @@ class Scanner:
             yield page
 
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
-        """Yields pages as `scan` does, from the ranges that deep_scan.py chooses."""
+        """Yields messages in pages and in address order, without trusting the low-water marks. It reads the ranges that
+        deep_scan.py chooses."""
         plan, end_at = await self.deep.plan(queue, is_incremental=is_incremental), ids.key_of(end - 1) + 1
         cursors, firsts = list[_RowCursor](), defaultdict[int, list[int]](list)
         for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items():
@@ -285,15 +290,16 @@ class Scanner:
             yield page, ids.END if walk.is_over else page[-1].address + 1 if page else ids.pack(walk.read_to, 0)
 
     async def _find_survivors(self, queue: Queue, row: int, floor_at: int) -> Survivors | None:
-        """Returns the row's list, if it spares a read from the floor many tombstones. A read of all data centres uses
-        none, since a list knows only of this one's messages."""
+        """Returns the stored list of the row's first messages, if it lets a read from `floor_at` skip many tombstones.
+        A read of all data centres uses none, since a list knows only of this one's messages."""
         if self.profile != PLAIN or await self.tombstones.find_end(queue.storage_id, floor_at) == END_AT:
             return None
         survivors = await read_survivors(self.session, queue.storage_id, row)
         return survivors if survivors and survivors.end_at > floor_at else None
 
     async def _look_up(self, queue: Queue, addresses: list[int], end: int) -> AsyncIterator[tuple[list[Stored], int]]:
-        """Yields pages as of `_read_row`, for a row that has no other messages below `end`."""
+        """Looks these messages up in a row that has no others below `end`. Yields pages, each with the address below
+        which the row has been read."""
         for part in cql.split_keys(addresses):
             yield await self.messages.describe(queue.storage_id, part), part[-1] + 1
         yield [], end

@@ -1,4 +1,4 @@
-"""The schema: created by an operator's command, checked when a store opens.
+"""Creates Cassandra's keyspace and tables for `cqs schema apply`, and checks them when a store opens.
 
 A server never changes the schema by itself: two that did so at once would leave Cassandra with two versions of a table.
 The cluster's secret is created here for the same reason: data centres that start at the same time can't agree on one.
@@ -24,7 +24,7 @@ from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import READ_META, REPLACE_META, Write, qualified, whole
 
 VERSION = 1
-"""Of a new keyspace; a feature may raise it (`cqs.features`)."""
+"""The schema version of a new keyspace. A feature may raise it (`cqs.features`)."""
 TOPICS = "topics"
 """The one table that a node can start without."""
 _VERSION_NAME = "schema_version"
@@ -35,7 +35,7 @@ _TABLE_OF = re.compile(r"CREATE TABLE IF NOT EXISTS (\w+)")
 _BEFORE_TABLE = re.compile(r"^(CREATE TABLE IF NOT EXISTS|ALTER TABLE) ")
 _UNIFIED = re.compile(r"\{'class': 'UnifiedCompactionStrategy'[^}]*}")
 _LEVELED = "{'class': 'LeveledCompactionStrategy'}"
-"""For a ring with a node of Cassandra 4, which has no unified compaction."""
+"""The compaction strategy for a ring with a node of Cassandra 4, which has no unified compaction."""
 _FIRST_META = "INSERT INTO meta (name, value) VALUES (%s, %s) IF NOT EXISTS"
 _GRACES = "SELECT table_name, gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = %s"
 _SET_GRACE = "ALTER TABLE {} WITH gc_grace_seconds = {}"
@@ -71,7 +71,7 @@ def table_statements() -> list[str]:
 
 
 def outstanding(graces: Mapping[str, int]) -> list[str]:
-    """Returns the statements that a keyspace lacks which an earlier version made. `graces`: gc_grace_seconds of its
+    """Returns the statements that bring an earlier version's keyspace up to date. `graces`: gc_grace_seconds of its
     tables, by name."""
     missing = [text for text in table_statements() if _table_of(text) not in graces]
     changed = [

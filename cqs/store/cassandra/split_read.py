@@ -13,6 +13,7 @@ from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.statements import Row
 
 AFTER_NAMES = "\U0010ffff"
+"""A text that sorts after every name."""
 TOKEN_MIN, TOKEN_MAX = -(1 << 63), (1 << 63) - 1
 TOKEN_PARTS = 16
 _PRINTABLE = [chr(code) for code in range(ord("!"), ord("~") + 1)]
@@ -42,7 +43,8 @@ async def read_range(
 
 
 def split_names(low: str, high: str) -> list[str]:
-    """Returns the shortest texts between the two that differ from the start of `low` in their last character."""
+    """Returns the bounds that divide a range of names: the shortest texts within it that are a prefix of `low` plus one
+    character."""
     for length in range(len(low) + 1):
         if bounds := [low[:length] + last for last in _PRINTABLE if low < low[:length] + last < high]:
             return bounds
@@ -50,4 +52,5 @@ def split_names(low: str, high: str) -> list[str]:
 
 
 def split_tokens(low: int, high: int) -> list[int]:
+    """Returns the bounds that divide a range of tokens into at most TOKEN_PARTS parts."""
     return list(range(low, high, (high - low) // TOKEN_PARTS + 1))[1:]

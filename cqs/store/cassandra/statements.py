@@ -1,4 +1,7 @@
-"""All CQL used while serving, by name; prepared once, when the store opens.
+"""All CQL used while serving, by name. It is prepared once, when the store opens. schema.cql explains the tables.
+
+`queue_id` names one shard of a queue between two purges, and `row` one of its partitions. A message's id is split into
+`at`, which orders by time, and either `row` and `incarnation`, or `tail`, which holds both.
 
 Values are positional. UNSET leaves a column unwritten, where NULL would write a tombstone.
 
@@ -24,7 +27,8 @@ from cassandra.query import UNSET_VALUE
 
 UNSET: object = UNSET_VALUE
 PARTITION_KEYS_MAX, CLUSTERING_KEYS_MAX = 20, 25
-"""In one SELECT: the usual values of the guardrails partition_keys_in_select and in_select_cartesian_product."""
+"""The most keys in one SELECT. These are the usual values of the guardrails partition_keys_in_select and
+in_select_cartesian_product."""
 _Key = TypeVar("_Key")
 _TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (\w+)\b(?!\.)")
 
@@ -46,7 +50,7 @@ class Statement:
     cql: str
     kind: Kind
     page_rows: int = 0
-    """Where it is read in pages; 0 = as many as usual."""
+    """The size of a page, if the result is read in pages. 0 means the session's default."""
 
 
 def _read(cql: str, page_rows: int = 0) -> Statement:
@@ -88,11 +92,13 @@ OCCUPIED_ROWS = _read(
     "SELECT row, at, sequence FROM messages"
     " WHERE queue_id = ? AND row IN ? AND at >= ? AND at < ? PER PARTITION LIMIT 1"
 )
+"""Finds the first message of each of several rows, within a range of time."""
 DROP_MESSAGES = _write("DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
 INSERT_CONFIRMATION = _write(
     "INSERT INTO confirmations (queue_id, row, at, incarnation) VALUES (?, ?, ?, ?) USING TIMESTAMP ? AND TTL ?"
 )
+"""Records that a FIFO message was stored. The record outlasts the message's deletion."""
 DELETE_CONFIRMATION = _write(
     "DELETE FROM confirmations USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at = ? AND incarnation = ?"
 )
@@ -108,6 +114,7 @@ TAKE_CLAIM = _decide(
     "INSERT INTO claims (queue_uid, generation, scope, dedup_id, at, tail, sequence, claimed_ms, expires_ms)"
     " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) IF NOT EXISTS USING TTL ?"
 )
+"""Reserves a deduplication id for one message."""
 TAKE_OVER_CLAIM = _decide(
     "UPDATE claims USING TTL ? SET at = ?, tail = ?, sequence = ?, claimed_ms = ?, expires_ms = ?"
     " WHERE queue_uid = ? AND generation = ? AND scope = ? AND dedup_id = ? IF at = ? AND tail = ?"
@@ -158,6 +165,7 @@ SAVE_SAMPLE = _write(
     "UPDATE receives USING TTL ? SET receive_count = 0"
     " WHERE queue_id = ? AND row = -1 AND at = ? AND incarnation = ? AND number = 0"
 )
+"""Records one of the deleted messages by which the number of tombstones is estimated."""
 READ_SAMPLES = _read("SELECT at FROM receives WHERE queue_id = ? AND row = -1 AND at > ? LIMIT ?")
 READ_GRACES = _read(
     "SELECT gc_grace_seconds FROM system_schema.tables"
@@ -165,11 +173,14 @@ READ_GRACES = _read(
 )
 
 SAVE_MARK = _write("INSERT INTO low_water_marks (datacenter, queue_id, row, mark_at) VALUES (?, ?, ?, ?) USING TTL ?")
+"""Stores a row's low-water mark, the `at` from which scans begin."""
 READ_MARKS = _read("SELECT row, mark_at FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
 DROP_MARKS = _write("DELETE FROM low_water_marks WHERE datacenter = ? AND queue_id = ?")
 SAVE_SURVIVORS = _write("INSERT INTO nodes (datacenter, node, definition) VALUES (?, '', ?) USING TTL ?")
+"""Stores the list of the few messages that are left among a row's tombstones."""
 READ_SURVIVORS = _read("SELECT definition FROM nodes WHERE datacenter = ? AND node = ''")
 INSERT_LATE = _write("INSERT INTO late_arrivals (queue_id, row, at, incarnation) VALUES (?, ?, ?, ?) USING TIMESTAMP ?")
+"""Records a message that is stored so late that it may lie below its row's low-water mark."""
 DELETE_LATE = _write("DELETE FROM late_arrivals USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at > ? AND at < ?")
 READ_LATE = _read("SELECT row, at, incarnation FROM late_arrivals WHERE queue_id = ?")
 DROP_LATE = _write("DELETE FROM late_arrivals WHERE queue_id = ?")
@@ -178,12 +189,13 @@ ALL_QUEUES = _read("SELECT account, name, definition FROM queues")
 ALL_STORAGE_IDS = _read("SELECT uid, generation, definition FROM queues")
 FIND_QUEUE = _read("SELECT definition FROM queues WHERE account = ? AND name = ?")
 PROBE = _read("SELECT account FROM queues WHERE account = ? AND name = ?")
+"""Tests whether a quorum answers."""
 CREATE_QUEUE = _decide(
     "INSERT INTO queues (account, name, uid, version, generation, definition) VALUES (?, ?, ?, ?, ?, ?) IF NOT EXISTS"
 )
 QUEUE_ROW = _read("SELECT definition, uid, version, generation FROM queues WHERE account = ? AND name = ?")
 _SET_QUEUE = "UPDATE queues SET uid = ?, version = ?, generation = ?, definition = ? WHERE account = ? AND name = ?"
-"""All columns, or a partition of data centres could leave a row with those of two queues."""
+"""Sets all columns of a queue. Otherwise a network partition could leave a row with columns of two queues."""
 SAVE_QUEUE = _decide(f"{_SET_QUEUE} IF uid = ? AND version = ?")
 REPLACE_QUEUE = _decide(f"{_SET_QUEUE} IF definition = ?")
 DROP_QUEUE = _decide("DELETE FROM queues WHERE account = ? AND name = ? IF uid = ? AND version = ?")
@@ -215,6 +227,7 @@ FIRST_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS
 REPLACE_META = _decide("UPDATE meta SET value = ? WHERE name = ? IF value = ?")
 DROP_META = _decide("DELETE FROM meta WHERE name = ? IF value = ?")
 READ_HOME = _read("SELECT datacenter, epoch, WRITETIME(epoch) FROM homes WHERE queue_uid = ? AND shard = ?")
+"""Reads which data centre serves a shard."""
 FIRST_HOME = _decide("INSERT INTO homes (queue_uid, shard, datacenter, epoch) VALUES (?, ?, ?, ?) IF NOT EXISTS")
 MOVE_HOME = _decide(
     "UPDATE homes SET datacenter = ?, epoch = ? WHERE queue_uid = ? AND shard = ? IF datacenter = ? AND epoch = ?"
@@ -225,6 +238,7 @@ MARK_DIRTY = _write(
     "INSERT INTO dirty_marks (datacenter, queue_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail)"
     " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
 )
+"""Records a range of messages about which the cache may be wrong."""
 READ_DIRTY = _read(
     "SELECT queue_id, shard, node, since_ms, low_at, low_tail, high_at, high_tail, WRITETIME(high_at)"
     " FROM dirty_marks WHERE datacenter = ?"
@@ -233,9 +247,11 @@ CLEAN = _write(
     "DELETE FROM dirty_marks USING TIMESTAMP ?"
     " WHERE datacenter = ? AND queue_id = ? AND shard = ? AND node = ? AND since_ms = ?"
 )
+"""Removes a dirty mark, once the cache is repaired."""
 MARK_ACTIVE = _write(
     "INSERT INTO dirty_marks (datacenter, queue_id, shard, node, since_ms) VALUES (?, ?, 0, '', 0) USING TTL ?"
 )
+"""Records that a queue gets messages in a period of time."""
 READ_ACTIVE = _read("SELECT queue_id FROM dirty_marks WHERE datacenter = ?")
 ANNOUNCE = _write("INSERT INTO news (minute, stamp, kind, subject) VALUES (?, now(), ?, ?)")
 NEWS_STAMPS = _read("SELECT minute, stamp FROM news WHERE minute IN ?")
@@ -252,6 +268,8 @@ FIND_IDENTITY = _read("SELECT definition FROM identities WHERE realm = ? AND kin
 COUNT_IDENTITIES = _decide(
     "UPDATE identities SET version = ? WHERE realm = ? AND kind = '' AND name = '' IF owner = NULL AND version = ?"
 )
+"""Raises the version of all accounts, users and keys, if it is still the one that was read. It is the condition of each
+batch that changes them."""
 SAVE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, owner, definition) VALUES (?, ?, ?, ?, ?)")
 CHANGE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
 DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
@@ -273,23 +291,26 @@ SAVE_TOPIC = _decide(
     f"UPDATE topics SET version = ?, definition = ? WHERE {_TOPIC} AND subscription = '' IF version = ?"
 )
 DROP_TOPIC = _decide(f"DELETE FROM topics WHERE {_TOPIC}")
-"""It can have no condition, so it goes into a batch with a SAVE_TOPIC that sets nothing."""
+"""Deletes a topic's partition. It can have no condition, so it goes into a batch with a SAVE_TOPIC that sets
+nothing."""
 SAVE_SUBSCRIPTION = _decide("INSERT INTO topics (account, name, subscription, definition) VALUES (?, ?, ?, ?)")
 DROP_SUBSCRIPTION = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = ?")
 DROP_SUBSCRIPTIONS = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription > ? AND subscription < ?")
 REPLACE_KEPT_META = _decide("UPDATE meta SET value = ? WHERE name = ? IF value = ?")
 KEEP_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS")
+"""Stores a value unless it exists. Unlike FIRST_META, it is decided by all data centres."""
 
 MESSAGES = frozenset([INSERT_MESSAGE, DELETE_MESSAGE, DROP_MESSAGES])
-"""Written by sends, deletes and purges; may have to reach every data centre."""
+"""The writes of sends, deletes and purges, which may have to reach every data centre."""
 FREQUENT = (INSERT_MESSAGE, DELETE_MESSAGE, INSERT_CONFIRMATION, INSERT_LEASE, INSERT_RECEIVE)
-"""Written for each message or each receive."""
+"""The writes that are made for each message or each receive."""
 VITAL = frozenset(
     [READ_NOW, BEAT, READ_NODES, TAKE_LEAD, RENEW_LEAD, NEWS_STAMPS, READ_NEWS, ANNOUNCE, MARK_DIRTY, READ_DIRTY, CLEAN]
 ) | {READ_META, READ_LEAD, SAVE_DIGEST, READ_DIGEST}
-"""Vital to a node: without heartbeats other nodes take it for dead, and without marks it can't trust its cache."""
+"""The statements that are sent even when too many requests wait. Without heartbeats a node is taken for dead, and
+without marks it can't trust its cache."""
 EVEN_IN_SILENCE = frozenset([READ_NOW, BEAT, PROBE])
-"""They find out whether Cassandra answers."""
+"""The statements that pass an open circuit breaker, since they find out whether Cassandra answers."""
 CATALOGUE = frozenset(
     [
         CREATE_QUEUE,
@@ -303,11 +324,11 @@ CATALOGUE = frozenset(
         REPLACE_KEPT_META,
     ]
 )
-"""These decide what a name refers to; all data centres may have to take part in the decision."""
+"""The statements that decide what a name refers to; all data centres may have to take part in the decision."""
 
 _EVERY = [value for value in globals().values() if isinstance(value, Statement)]
 TOPICS = tuple(one for one in _EVERY if " topics" in one.cql)
-"""Prepared at their first use, since a keyspace may lack their table."""
+"""The statements on topics. They are prepared at their first use, since a keyspace may lack their table."""
 ALL = tuple(one for one in _EVERY if one not in TOPICS)
 """Every other statement of this file."""
 

@@ -1,8 +1,9 @@
-"""The store as the service sees it: composes the parts, and holds the state of the event loop.
+"""The Cassandra store, as the service sees it. It passes each call to the parts of this package.
 
-Every call passes a queue's storage id to the parts; operations that span several of them are here: an append confirms
-its claims, a delete frees its leases and advances its marks, a move reads, writes, reads (also whether its target was
-purged meanwhile) and deletes in that order, a scan joins messages with leases.
+Operations that span several parts are here. A FIFO append confirms its claims, which reserve deduplication ids. A
+delete drops the messages' leases (records of receives), and advances the marks from which scans begin. A move checks
+the source, writes to the target, checks that the target was not purged meanwhile, and then deletes. A scan joins
+messages with leases.
 """
 
 from __future__ import annotations
@@ -66,8 +67,10 @@ class CassandraStore:
         self.scanner = Scanner(self.session, self.messages, self.marks, tombstones, deep, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
+        """Keeps this process's leases until they expire, to preserve their receive counts."""
         self._soon = LeaseBuffers(self._write_leases)
         self.takeovers = InDoubtResolver(self.session, self.messages, clock)
+        """Decides whether a FIFO message of unknown outcome counts as stored."""
         self._claims = Claims(self.session, self.takeovers, clock)
         self._catalog = Catalog(self.session, clock)
         self._tasks = MoveTasks(self.session)

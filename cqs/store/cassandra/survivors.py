@@ -1,5 +1,8 @@
 """Survivor lists: the addresses of the few messages that wait among many tombstones at the beginning of a row.
 
+A row is one of a queue's partitions, and an address is a message's time-ordered id. The row's low-water mark is the
+time (`at`) from which scans read it. Late arrivals, which may be stored below the mark, are listed elsewhere.
+
     row  ░░░│█░░░░░░░░░░░░░░█░░░░░░░░░█░░░░░░░░░░░░│░░██ ███ █ ███
             mark    looked up by address           end_at    read as a range
 
@@ -8,8 +11,8 @@ same. It promises what a mark does: below `end_at`, the row holds nothing else e
 never reused, an old list is as true as a new one. Marks do not move because of a list, so a reader that has no list, or
 is of a version without them, is only slower.
 
-Deep scans make the lists. Each is one cell of the table `nodes`, so it is never read in part. It counts only while
-`low_water_marks` has the same `end_at`, because a restore leaves out that table:
+The background scans of deep_scan.py make the lists. Each is one cell of the table `nodes`, so it is never read in part.
+It counts only while `low_water_marks` has the same `end_at`, because a restore leaves out that table:
 
     replicas of the row     snapshot: has m ──► m is deleted
     replicas of the list                                     ──► a list without m ──► snapshot: would hide m
@@ -28,11 +31,12 @@ from cqs.store.cassandra.statements import Write, whole
 from cqs.store.cassandra.tombstones import Tombstones
 
 SURVIVORS_MAX = 1_000
-"""In one row. Those that follow are read as a range."""
+"""The maximum length of a row's list. The messages that follow are read as a range."""
 TOMBSTONES_MIN, TOMBSTONES_PER_SURVIVOR = 100, 4
 """A list must spare its readers so many tombstones, and so many more for each address."""
 TTL_S = 14_400
-"""A list is renewed by deep scans. After the default gc_grace, the tombstones that it skips no longer count."""
+"""How long a list is kept, unless a deep scan renews it. After the default gc_grace, the tombstones that it skips no
+longer count."""
 
 
 class Survivors(msgspec.Struct, frozen=True):

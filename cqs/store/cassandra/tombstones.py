@@ -6,8 +6,9 @@ So nodes store a sample of the messages that they delete, and a read ends after 
     samples     ·    ·      ·  ·············································   ·        ·
     reads     ├───────────────────┼────────┼────────┼────────┼────────┼────────────────────►
 
-A hash of the address chooses the sample, so it needs no memory, and does not depend on how many nodes share the work.
-It serves all rows of the queue, since they take turns. An estimate that is wrong costs time, and never hides a message.
+A hash of the message's id, its address, chooses the sample, so it needs no memory, and does not depend on how many
+nodes share the work. One sample serves all the queue's partitions (rows), since sends go to them in turns. An estimate
+that is wrong costs time, and never hides a message.
 
 A sample ends by TTL when Cassandra stops counting its tombstone. It is a lone cell whose TTL is at least its table's
 gc_grace, so it never counts as a tombstone itself.
@@ -35,8 +36,8 @@ SAMPLE_ROW = -1
 PER_SAMPLE = 10
 """A sample stands for so many tombstones in each row."""
 PER_READ = 400
-"""Tombstones of one row. The rest up to 1,000 is for the error of the sample, and for the bursts in which a row gets
-its messages (`ids.COMMON_ROW_MS`)."""
+"""How many tombstones of a row one read may pass. The rest up to 1,000 is for the error of the sample, and for the
+bursts in which a row gets its messages (`ids.COMMON_ROW_MS`)."""
 PAGE, PAGES_KEPT, PAGES_KEPT_S, QUEUES_MAX = 500, 16, 1.0, 1_000
 GRACE_KEPT_S = 600.0
 
@@ -72,7 +73,8 @@ class Tombstones:
         self._ttl_s, self._ttl_read_s = 0, float("-inf")
 
     async def record(self, storage_id: int, sample: Sequence[int]) -> None:
-        """Stores what `choose_sample` chose of deleted messages. Idempotent. Raises as a write does."""
+        """Stores what `choose_sample` chose of deleted messages. Idempotent. Raises StoreUnavailable,
+        OutcomeUnknown."""
         if self._clock.monotonic_s() - self._ttl_read_s >= GRACE_KEPT_S:
             graces_s = [grace_s for (grace_s,) in await self._session.read(cql.READ_GRACES, (self._keyspace,))]
             self._ttl_s, self._ttl_read_s = min(max([1, *graces_s]), TTL_S_MAX), self._clock.monotonic_s()
@@ -81,8 +83,8 @@ class Tombstones:
         self._pages.pop(storage_id, None)
 
     async def find_end(self, storage_id: int, start_at: int, tombstones: int = PER_READ) -> int:
-        """Returns the `at`, above `start_at`, by which a row has about so many tombstones; END_AT if it has fewer.
-        Raises StoreUnavailable."""
+        """Returns the value of the time column `at` at which a read from `start_at` has passed about so many tombstones
+        of a row; END_AT if there are fewer. Raises StoreUnavailable."""
         count = tombstones // PER_SAMPLE
         for page in self._pages.get(storage_id, ()):
             if end_at := page.find(start_at, count):

@@ -1,4 +1,5 @@
-"""Topics: a partition each (`cqs.store.topic_rows`), changed by conditional batches on the version in its first row.
+"""Stores topics in Cassandra. Each is a partition, with a row for the topic and one for each subscription. A change is
+a batch that is conditional on the version in the first row.
 
 All data centres decide a change together. One that decided alone would keep its version and gain the other's rows, and
 its nodes would never notice. A keyspace of an earlier version lacks the table; its queues are served all the same.
@@ -70,6 +71,8 @@ class Topics:
         return int(rows[0][0]) if rows else 0
 
     async def replace(self, old: Topic | None, new: Topic | None) -> bool:
+        """Creates (`old` is None), changes or deletes (`new` is None) a topic. Returns False if the stored version is
+        not `old`'s."""
         await self._prepare()
         topic = new or old
         assert topic is not None
@@ -106,6 +109,8 @@ class Topics:
         return Write(cql.DROP_SUBSCRIPTION, (*key, subscription_id))
 
     async def keep_signing_key(self, offered: str) -> str:
+        """Stores the offered key for signing notifications, unless there is one or `offered` is "". Returns the stored
+        key, or ""."""
         if not offered:
             rows = whole(await self._session.read(cql.READ_META, (_SIGNING_KEY,)))
             return str(rows[0][0]) if rows else ""

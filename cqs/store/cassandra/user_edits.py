@@ -1,4 +1,5 @@
-"""The rows of a user, laid out so that a change in one parted data centre undoes none in the other.
+"""Stores a user as several rows, so that two data centres that are cut off from each other do not undo each other's
+changes.
 
 Cassandra keeps the later write of a user's row. So each changed field also gets a row of its own, an edit, and the
 user's row lists the edits that it has seen. A reader applies the others:
@@ -44,7 +45,7 @@ class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
     user_id: str
     part: str
     id: int
-    """Random, and far above any count of changes."""
+    """The edit's random id. It is far above any count of changes, since `merge` adds it to the user's version."""
     value: str | bool | User = ""
 
     @property

@@ -29,22 +29,24 @@ from cqs.store.cassandra.statements import Write
 
 BATCH_STATEMENTS_MAX = 128
 BATCH_WEIGHT_MAX = 1 << 20
-"""Approximate bytes; Cassandra refuses a mutation above half a commit log segment (16 MiB)."""
+"""The maximum size of a batch, in approximate bytes. Cassandra refuses a mutation above half a commit log segment (16
+MiB)."""
 SMALL_WEIGHT_MAX = 16 << 10
 SMALL_IN_FLIGHT_MAX = 3 << 20
 PENDING_WEIGHT_MAX = 128 << 20
-"""A queue's own writes count twice, so it leaves half of this to the others."""
+"""The bytes of unanswered writes above which new ones are refused. A queue's own writes count twice, so it leaves half
+of this to the others."""
 SMALL_RESERVE = 16 << 20
 """Small writes may exceed PENDING_WEIGHT_MAX by this much."""
 WAIT_S_MAX = 5.0
-"""A write that has waited this long for the batches before it is given up: low-water marks rely on it, and its caller
-has most likely gone."""
+"""A write that has waited this long for the batches before it is given up: scans rely on this bound of how late a write
+can be (low_water.py), and its caller has most likely gone."""
 STATEMENT_WEIGHT = 128
 _TOO_SLOW = "Cassandra is too slow. Nothing was written."
 
 
 class _Key(NamedTuple):
-    """Identifies a lane."""
+    """Identifies a lane: the line of small, or of large, writes that wait for one partition."""
 
     partition: tuple[Hashable, ...]
     is_large: bool
@@ -106,7 +108,7 @@ class WriteBatcher:
             await together(_result(entry.future) for entry in entries)
 
     async def rest(self) -> None:
-        """Returns when every accepted write has an answer."""
+        """Waits until every accepted write has an answer."""
         while self._lanes:
             await asyncio.gather(
                 *[entry.future for lane in self._lanes.values() for entry in lane], return_exceptions=True
@@ -172,7 +174,7 @@ class WriteBatcher:
 
 
 async def together(writes: Iterable[Coroutine[object, object, None]]) -> None:
-    """Runs all of them concurrently and waits for all. Raises StoreUnavailable only when each of them did."""
+    """Runs the writes concurrently and waits for all. Raises StoreUnavailable only when each of them did."""
     writes = list(writes)
     if len(writes) == 1:
         await writes[0]

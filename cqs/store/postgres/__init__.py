@@ -1,5 +1,7 @@
 """The durable store of a pair: tables in one schema of a PostgreSQL database, written by one server at a time.
 
+A pair is an active server and its standby. A term is the time for which one server is active.
+
     election ── heartbeat, take ──► owner, servers
        │ term
        ▼

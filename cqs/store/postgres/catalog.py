@@ -1,4 +1,4 @@
-"""Queues, move tasks, checkpoints and topics as records."""
+"""Stores queues, move tasks, checkpoints and topics in PostgreSQL, in the key-value table `records`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class PostgresCatalog:
         self._records, self._clock = records, clock
 
     def _retire(self, queue: Queue, *, is_dropped: bool) -> None:
-        """Lets a subclass clean up when the messages of this generation have become garbage."""
+        """Lets a subclass clean up the messages of a queue that was just purged or deleted."""
 
     async def secret(self) -> bytes:
         secret = await self._records.read("meta", "secret")

@@ -1,4 +1,5 @@
-"""The change log of a pair, as a table. It belongs to no term, so commands add to it while any server is active."""
+"""Stores the change log of a pair of servers in a PostgreSQL table. Its writes are not reserved to the active server,
+so commands can add to it at any time."""
 
 from __future__ import annotations
 

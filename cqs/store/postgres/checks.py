@@ -1,7 +1,8 @@
 """The doctor's checks of PostgreSQL: each host, durability, replication, vacuum, the schema, and the pair's servers.
 
-They need no privilege. Only members of pg_monitor see a replica's state, so for others one counts as synchronous if it
-is connected under a name of `synchronous_standby_names`. Nor do others see when another user's transaction began.
+They need no privilege. Only members of pg_monitor see a replica's state, so for other users a replica counts as
+synchronous if it is connected under a name of `synchronous_standby_names`. Nor do others see when another user's
+transaction began.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from cqs.util.plural import counted
 from cqs.util.resolver import Unresolved
 
 SNAPSHOT_AGE_MAX = 100_000
-"""Transactions: a few minutes of a busy server."""
+"""The age, in transactions, above which a snapshot is reported for blocking vacuum: a few minutes of a busy server."""
 SNAPSHOT_S_MAX = 300
 
 _FACTS = """SELECT current_setting('server_version') AS version, current_setting('fsync') AS fsync,

@@ -1,4 +1,4 @@
-"""One connection to the primary, made again whenever it was lost.
+"""Connections to PostgreSQL's primary, which reconnect whenever they are lost, and a small pool of them.
 
 No statement is ever cancelled. The driver's cancellation can hang, and PostgreSQL answers a commit that is cancelled
 while it waits for its replica with success and a warning. So a call runs to its end even if its caller leaves, a
@@ -26,7 +26,8 @@ from cqs.util.resolver import RESOLVER
 
 CALL_S = 10.0
 SCAN_S = 3_600.0
-"""A scan passes over every deleted row that has not been vacuumed. If it were given up, so would the next one be."""
+"""The deadline of a scan. It is long because a scan passes over every deleted row that has not been vacuumed. If one
+scan were given up, the next would be too."""
 VERSION_MIN = 14
 Rows = Sequence[Any]
 
@@ -48,9 +49,9 @@ class ReadOnly(StoreUnavailable):
 
 
 class Session(NamedTuple):
-    """Describes the database session behind a connection. `is_direct` says that the connection has it to itself, which
-    it has not through a pooler: that announces a process id of its own. `trouble` names an inherited setting that can't
-    be changed, in a sentence."""
+    """Describes the database session behind a connection. `is_direct` says that no pooler shares the session. A pooler
+    is recognized by announcing a process id of its own. `trouble` names an inherited setting that can't be changed, in
+    a sentence."""
 
     is_direct: bool
     trouble: str = ""
@@ -124,14 +125,15 @@ class Connection:
         self._database, self._on_lost = database, on_lost
         self._driver: asyncpg.Connection | None = None
         self._statements: dict[str, Any] | None = None
-        """Those that are prepared; None = the session is shared, so none can be."""
+        """The prepared statements by their SQL. It is None if a pooler shares the session, since none can be prepared
+        then."""
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[Rows | Exception]] = set()
         self._warning = ""
         self._is_closed = False
         self.host = database.hosts[0]
         self.trouble = ""
-        """That of its last session."""
+        """A sentence about a harmful setting that the last session could not change, or ""."""
 
     @property
     def is_open(self) -> bool:
@@ -249,8 +251,8 @@ class Connection:
 
 
 class Pool:
-    """Spreads the calls that need no order over several connections. One that is lost is left to `open` for as long as
-    another works."""
+    """Spreads the calls that need no order over several connections. While another connection works, a lost one stays
+    unused until `open` restores it."""
 
     def __init__(self, connections: Sequence[Connection]) -> None:
         self._all = connections
@@ -282,7 +284,8 @@ class Pool:
             self._free.put_nowait(connection)
 
     async def scan(self, function: str, *values: object, is_write: bool = False) -> Rows:
-        """Runs a function that may take very long. One connection is left to the others, also when callers leave."""
+        """Runs a function that may take very long. Scans always leave one connection to other calls, even if their
+        callers are cancelled."""
         await self._scanning.acquire()
         task = asyncio.ensure_future(self.call(function, *values, is_write=is_write, timeout_s=SCAN_S))
         task.add_done_callback(self._end_scan)

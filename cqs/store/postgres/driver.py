@@ -1,4 +1,5 @@
-"""Opens the driver's connection to one host, with what the driver lacks of libpq."""
+"""Opens an asyncpg connection to one PostgreSQL host. It adds what this driver lacks: our own name resolution,
+passwords that change, and TCP keepalives."""
 
 from __future__ import annotations
 

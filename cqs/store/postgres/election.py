@@ -1,4 +1,7 @@
-"""Chooses the active server. Writes are fenced by the database, and everything served from memory by a lease.
+"""Chooses the active server of a pair, through PostgreSQL. The time for which a server is active is a term.
+
+Each term has a random token, and the database refuses (fences) writes with any other. The active server serves from
+memory only while it has a lease: a short time, renewed by heartbeats, in which no standby may take over.
 
     active server A                     database                    standby B
     ───────────────                     ────────                    ─────────
@@ -46,10 +49,11 @@ from cqs.util.aio import wait_for_any
 LEASE_S, MARGIN_S = 4.0, 1.0
 RENEW_S, POLL_S = 1.0, 0.25
 ANSWER_S = 3.0
-"""For a statement that waits for no replica."""
+"""The deadline of a statement that waits for no replica."""
 YIELD_S = 5.0
 """How long a server that has resigned leaves the next term to others."""
 SKEW_MS_MAX = 2_000
+"""How far this machine's clock may differ from the database's before that is reported."""
 _log = structlog.get_logger("cqs.election")
 
 
@@ -72,7 +76,8 @@ class PostgresElection:
         self._owner = _Owner(0, 0, None, None)
         self._started: datetime | None = None
         self._leased_until = 0.0, 0
-        """By both clocks: the monotonic one stands still in a suspended machine."""
+        """When the lease ends, by the monotonic clock (s) and by the wall clock (ms). Both are needed, since the
+        monotonic clock stands still in a suspended machine."""
         self._commit_s, self._commit_s_max = 0.0, CALL_S * max(1, lease_s / LEASE_S)
         self._yielding_until_s = 0.0
         self._problem = self._skew = ""
@@ -80,7 +85,7 @@ class PostgresElection:
         """Why the last term did not begin to serve, until any other has begun."""
         self._is_open = False
         self.clock = RemoteClock()
-        """The database's, by which all servers stamp and time messages, so that a takeover shifts nothing."""
+        """The database's clock, by which all servers stamp and time messages, so that a takeover shifts nothing."""
         self.term = Term(0)
         self.term.end("It has not been active yet.")
         self.hand_over_requested = asyncio.Event()
@@ -209,8 +214,8 @@ class PostgresElection:
             self._note("")
 
     def _is_another_fitter(self, term: Term) -> bool:
-        """Returns whether this server's store fails while a standby could take over. A proof from before the failure
-        says nothing: its cause may be the same for all."""
+        """Returns whether this server's store fails while a standby could take over. A standby's rehearsal from before
+        the failure does not count, since the cause may affect all servers."""
         term.failed_ms = (term.failed_ms or self.clock.now_ms()) if term.failure else 0
         since = [one for one in self.servers if one.rehearsed_ms is None or one.rehearsed_ms >= term.failed_ms]
         return bool(term.failure and list_standbys(since))

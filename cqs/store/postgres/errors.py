@@ -26,7 +26,7 @@ _ADVICE = {
 
 
 class Fenced(StoreUnavailable):
-    """Raised when the term in which this write was made is over."""
+    """Raised when the database refuses a write because the server's term, its time as the active server, is over."""
 
 
 class Locked(StoreUnavailable):

@@ -1,4 +1,5 @@
-"""Accounts, users and keys as records. They belong to no term, so commands change them while any server is active.
+"""Stores accounts, users and keys in PostgreSQL, in the key-value table `records`. These writes are not reserved to the
+active server, so commands can make them at any time.
 
 Every change is conditional on the version of all identities. Its other conditions are checked on the records of that
 version.

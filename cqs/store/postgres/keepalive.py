@@ -21,7 +21,7 @@ PARAMETERS = {
     "keepalives_count": 127,
     "tcp_user_timeout": 2**31 - 1,
 }
-"""With the highest value that Linux takes."""
+"""The libpq parameters that are read here, each with the highest value that Linux takes."""
 
 
 class Option(NamedTuple):

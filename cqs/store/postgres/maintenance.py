@@ -1,7 +1,8 @@
-"""Deletes, in small steps and beside the writer, what purges, deleted queues and ended deduplication windows leave.
+"""Deletes obsolete rows from PostgreSQL in the background: the messages of purged and deleted queues, and expired
+claims of deduplication ids. It works in small steps, and not on the connection that commits sends.
 
-A failing step is logged and tried again. What is unfinished at the end of a term is found by the next one. The space is
-then reclaimed by PostgreSQL's autovacuum.
+A failing step is logged and tried again. Work that is unfinished at the end of a term, a server's time as the active
+one, is found again in the next term. The space is then reclaimed by PostgreSQL's autovacuum.
 """
 
 from __future__ import annotations
@@ -31,12 +32,12 @@ class Maintenance:
     def __init__(self, pool: Pool, term: Term, claims: Claims, clock: Clock) -> None:
         self._pool, self._term, self._claims, self._clock = pool, term, claims, clock
         self._garbage: dict[int, int] = {}
-        """By storage id: the id from which messages are left."""
+        """The storage ids of purged and deleted shards, each with the message id from which deleting goes on."""
         self._expired: list[int] = []
         self._wake = asyncio.Event()
         self._prune_s = 0.0
         self.size_bytes = float("nan")
-        """Of the tables and their indexes, as last measured."""
+        """The size of the tables and their indexes, as last measured."""
 
     def sweep(self, storage_ids: Iterable[int]) -> None:
         """Schedules the deletion of all messages of these storage ids."""
@@ -56,7 +57,8 @@ class Maintenance:
                 await with_timeout(STEP_S, self._wake.wait())
 
     async def step(self) -> bool:
-        """Does a little of everything; returns whether more may be left."""
+        """Deletes one batch of each kind of obsolete rows, and measures the tables when that is due. Returns whether
+        more may be left."""
         if (now_s := asyncio.get_running_loop().time()) >= self._prune_s:
             self._prune_s = now_s + PRUNE_S
             ((self.size_bytes,),) = await self._pool.call("measure_tables")

@@ -64,8 +64,8 @@ class _Run:
 
 
 class PasswordCommand:
-    """Gets the password from the output of a shell command. Reads for one host that overlap share a run. It is killed,
-    with its process group, when the last is cancelled. Belongs to one event loop at a time."""
+    """Gets the password from the output of a shell command. Reads for one host that overlap share a run. The command is
+    killed, with its process group, when the last of these reads is cancelled. Belongs to one event loop at a time."""
 
     def __init__(self, command: str, environ: Mapping[str, str], user: str) -> None:
         self._command, self._environ = command, {**environ, "PGUSER": user}

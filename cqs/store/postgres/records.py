@@ -1,4 +1,5 @@
-"""The table of all small things. A record is changed on the condition that it still has the value that was read.
+"""Reads and writes `records`, the key-value table in PostgreSQL for queues, topics, users and other small data. A
+record is changed on the condition that it still has the value that was read.
 
 kind                key             part              value
 queue               account/name                      JSON (`cqs.store.definitions`)
@@ -32,8 +33,8 @@ class Record(NamedTuple):
 
 
 class Records:
-    """Reads and writes the table of records. `read` and `write` run a function of schema.sql; `write` supplies the
-    token."""
+    """Reads and writes the table of records. `read` and `write` run a function of schema.sql; `write` supplies its
+    first argument, the fencing token that identifies the active server."""
 
     def __init__(self, read: Callable[..., Awaitable[Rows]], write: Callable[..., Awaitable[Rows]]) -> None:
         self._read, self._write = read, write
@@ -48,10 +49,12 @@ class Records:
         return found[0][3] if found else None
 
     async def write(self, *records: Record) -> None:
+        """Writes all the records in one step, without a condition."""
         await self._write("write_records", False, None, *_to_columns(records))
 
     async def replace(self, old: str | None, *records: Record) -> bool:
-        """Writes all or none: none unless the first one's value is `old`, where None = it does not exist."""
+        """Writes all the records if the first one's stored value is `old`, and otherwise none. An `old` of None means
+        that it must not exist. Returns whether they were written."""
         return bool((await self._write("write_records", True, old, *_to_columns(records)))[0][0])
 
 

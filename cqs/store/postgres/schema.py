@@ -57,8 +57,8 @@ async def has_tables(connection: Connection, schema: str) -> bool:
 
 
 async def prepare(connection: Connection, schema: str) -> None:
-    """Creates what is missing. Of two servers that do a step at once, one fails and finds the other's. Raises
-    StoreUnavailable."""
+    """Creates the tables and runs the migrations that are missing. If two servers do a step at once, one fails, finds
+    the step done, and goes on. Raises StoreUnavailable."""
     if not await has_tables(connection, schema):
         await _create(connection, schema)
     for number in range(await _count_migrations(connection, schema) + 1, MIGRATIONS + 1):

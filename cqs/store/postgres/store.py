@@ -1,4 +1,9 @@
-"""The store of one term, as the service sees it. Once the term is over every call fails, reads included."""
+"""The PostgreSQL store, as the service sees it. An instance lasts for one term, the time for which this server is the
+active one of its pair. Once the term is over every call fails, reads included.
+
+Writes share commits on one connection, and reads use a pool. Claims, which reserve the deduplication ids of FIFO sends,
+are kept in memory and written with their messages.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,7 @@ RETRY_S = 1.0
 CHECK_S, RECHECK_S = 5.0, 0.25
 """How often a term checks that its store works, and how often while it does not."""
 HEADS_REHEARSED = 50
+"""The number of shards whose first message a rehearsal reads."""
 _ROW_WEIGHT = 512
 _log = structlog.get_logger("cqs.store")
 
@@ -62,16 +68,18 @@ class PostgresStore(PostgresCatalog):
         self.maintenance = Maintenance(self.pool, term, self._claims, clock)
         self._leases_soon = LeaseBuffer(lambda leases: self.commits.post(Leases(leases), _ROW_WEIGHT * len(leases)))
         self._has_claims = asyncio.Event()
-        """Set when the windows of earlier terms are loaded, or never will be."""
+        """The event on which FIFO sends wait. It is set when the claims of earlier terms are loaded, or never will
+        be."""
         self._sequence_floor = 0
         self._nonempty: dict[int, int] | None = None
-        """As read by `open`, until the first write: the highest id of each storage id that has messages."""
+        """The highest message id of each storage id that has messages, as `open` read it. It is None after the first
+        write."""
         self._tasks: list[asyncio.Task[None]] = []
         self._is_open = False
         self.trouble = ""
         self.damage = Damage()
         self.database_bytes = float("nan")
-        """As last measured."""
+        """The size of the whole database, as last measured."""
 
     async def open(self) -> None:
         self._tasks.append(asyncio.create_task(self._close_at_term_end()))
@@ -117,8 +125,9 @@ class PostgresStore(PostgresCatalog):
             self._term.failure = reason
 
     async def _watch(self) -> None:
-        """Tells the term whether the store works, also while no call would show it. It does with one of its readers.
-        A lock or a full disk does not count: another server would fare no better, and some calls still succeed."""
+        """Tells the term whether the store works, also while no call would show it. One working connection of the pool
+        is enough. A lock or a full disk does not count: another server would fare no better, and some calls still
+        succeed."""
         while not self._term.reason:
             if not self._term.failure:
                 await wait_for_any(self._is_check_due, wait_s=CHECK_S)

@@ -93,14 +93,15 @@ class Database:
     """Describes how to reach the tables. All connections of a server share one."""
 
     hosts: list[Host]
-    """The one that last accepted a connection comes first."""
+    """The database's hosts. The host that last accepted a connection comes first."""
     schema: str
     connect_s: float
     arguments: dict[str, Any] = field(repr=False)
-    """For the driver's `connect`."""
+    """The keyword arguments for the driver's `connect`."""
     socket_options: list[keepalive.Option]
     password_source: PasswordSource | None
-    """None = the password is among the arguments, or the driver finds it."""
+    """The file or command that gives the password. It is None if the password is among the arguments, or the driver
+    finds it."""
 
     def __post_init__(self) -> None:
         self.place = ", ".join(map(str, self.hosts))

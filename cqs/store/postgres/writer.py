@@ -1,7 +1,9 @@
-"""The executor of the group commit: all appends, leases and deletes of a batch in one statement, then its other calls.
+"""Writes batches of concurrent jobs to PostgreSQL, so that they share a commit. One statement does all appends, leases
+and deletes of a batch. Each other job follows in a statement of its own.
 
-As in every store, a delete wins over an append or lease of its message in the same commit, and over a later append. A
-write that is fenced, or whose outcome is unknown, ends the term (`cqs.store.postgres.election`).
+As in every store, a delete wins over an append or lease of its message in the same commit, and over a later append.
+Every write carries the token of this server's term, its time as the active server. If the database refuses that token,
+or the outcome is unknown, the term ends (`cqs.store.postgres.election`).
 """
 
 from __future__ import annotations
@@ -41,14 +43,14 @@ class Append(msgspec.Struct, frozen=True):
     rows: Sequence[rows.Row]
     claims: Sequence[tuple[Key, Held]] = ()
     sequence: int = 0
-    """The highest FIFO sequence of the rows. Those of a pool have a digest in that column, which must not count."""
+    """The highest FIFO sequence of the rows. The rows of a pool have a digest in that column, which must not count."""
 
 
 class Leases(msgspec.Struct, frozen=True):
     """Asks the writer to record the leases of received messages."""
 
     leases: Sequence[Lease]
-    """Each is a QueueLease."""
+    """The leases to record, each a `QueueLease`."""
 
 
 class Delete(msgspec.Struct, frozen=True):
@@ -59,7 +61,8 @@ class Delete(msgspec.Struct, frozen=True):
 
 
 class Relocate(msgspec.Struct, frozen=True):
-    """Asks the writer to move messages to another queue. The result is that of `move_messages` in schema.sql."""
+    """Asks the writer to move messages to another queue. The result says for each message whether it is in the target.
+    It is None if the target no longer has this `definition`."""
 
     source_id: int
     addresses: Sequence[int]
@@ -67,7 +70,7 @@ class Relocate(msgspec.Struct, frozen=True):
     definition: str
     rows: Sequence[rows.Row]
     sequence: int
-    """As in `Append`."""
+    """The highest FIFO sequence of the rows, or 0 if the target is no FIFO queue."""
 
 
 class Call(msgspec.Struct, frozen=True):

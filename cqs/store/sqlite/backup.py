@@ -39,7 +39,7 @@ from cqs.util import files
 from cqs.util.private_file import replacing
 
 MARK_NAME = "last-backup"
-"""An empty file in the data directory, modified when the last complete backup began."""
+"""The name of an empty file in the data directory. Its modification time says when the last complete backup began."""
 _STEPS_BETWEEN_SIGNALS = 1_000
 
 

@@ -1,6 +1,5 @@
-"""The jobs of one commit, sorted by kind and encoded before anything touches the file. A job that can't be encoded
-fails alone.
-"""
+"""Prepares the jobs (appends, deletes, leases and other writes) that share one SQLite commit. They are sorted by kind
+and encoded before anything touches the file, so a job that can't be encoded fails alone."""
 
 from __future__ import annotations
 
@@ -79,7 +78,8 @@ class Plan:
 
     @property
     def is_one_statement(self) -> bool:
-        """A few rows and nothing else: the statement is its own transaction, which saves two hand-overs of the GIL."""
+        """Whether the commit is a single INSERT of messages. That statement is then its own transaction, which saves
+        two hand-overs of the GIL."""
         is_only_rows = not (self.claims or self.deleted or self.leases or self.works)
         return is_only_rows and 0 < len(self.rows) <= sql.ROWS_MAX and len(self.rows).bit_count() == 1
 

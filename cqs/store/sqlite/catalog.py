@@ -1,4 +1,5 @@
-"""Queues, dropped names and move tasks as rows. Functions for a `Work` (they write) or a `Query` (they read).
+"""Reads and writes SQLite's rows of queues, recently deleted queue names, move tasks, checkpoints and the clock. The
+store runs these functions off the event loop, and those that write inside a commit.
 
 A queue's row holds its definition as JSON, for people and for Spark; the other columns are those used in conditions.
 """
@@ -43,7 +44,7 @@ def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
 
 
 def has_storage_id(connection: sqlite3.Connection, key: QueueName, storage_id: int) -> bool:
-    """Returns whether it belongs to the queue of that name, in its present generation."""
+    """Returns whether the queue of that name still stores messages under this id, which a purge or a deletion ends."""
     select = "SELECT uid, generation, definition FROM queues WHERE account = ? AND name = ?"
     return storage_id in list_storage_ids(connection.execute(select, (key.account, key.name)))
 
@@ -97,6 +98,7 @@ def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> set[int]:
 
 
 def dropped_ms(connection: sqlite3.Connection, key: QueueName, now_ms: int) -> int:
+    """Returns when a queue of this name was deleted, or 0 if none was within DROPPED_KEPT_MS."""
     row = connection.execute(
         "SELECT dropped_ms FROM dropped WHERE account = ? AND name = ? AND dropped_ms > ?",
         (key.account, key.name, now_ms - DROPPED_KEPT_MS),
@@ -133,7 +135,8 @@ def read_clock(connection: sqlite3.Connection) -> ClockState:
 
 
 def save_clock(connection: sqlite3.Connection, state: ClockState) -> None:
-    """Stores the clock's state. `time_ms` is without the doubted jumps, since older versions read only that."""
+    """Stores the clock's state. `time_ms` leaves out the jumps ahead that may be errors, since older versions read only
+    that value."""
     values = state.now_ms - state.ahead_ms, state.ahead_ms, state.jumped_ms
     connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", zip(_CLOCK_NAMES, values, strict=True))
 

@@ -22,7 +22,7 @@ from cqs.store.sqlite.schema import FILE_NAME, make_file
 from cqs.util import files
 
 SERVED_NAME = "served"
-"""An empty file, which says that the directory has had a database."""
+"""The name of an empty file, which says that the directory has had a database."""
 _WAL, _INDEX = "-wal", "-shm"
 _SUFFIXES = ("", _WAL, _INDEX)
 """The database, the commits not yet in it (WAL), and the WAL's index."""
@@ -49,9 +49,9 @@ def list_files(file: Path) -> tuple[StoreFile, ...]:
 
 
 def wal_fault(file: Path) -> tuple[str, str] | None:
-    """Returns the problem and its remedy if the database at this path is missing or is not its WAL's, or if its WAL is
-    missing; otherwise None. SQLite applies a WAL to whatever database it finds beside it, which damages any other than
-    the one it was written for. Raises OSError."""
+    """Returns the problem and its remedy if the database at this path or its WAL is missing, or if the two do not
+    belong together; otherwise None. SQLite applies a WAL to whatever database it finds beside it, which damages any
+    other than the one it was written for. Raises OSError."""
     wal = file.with_name(file.name + _WAL)
     if not os.path.exists(file) and os.path.exists(partial := file.with_name(f"{file.name}.partial")):
         return f"a restore into {file.parent} did not finish", f"repeat `cqs restore`, or delete {partial.name}"
@@ -74,7 +74,7 @@ def list_marks(folder: Path) -> list[Path]:
 
 def _find_loss(file: Path, wal: Path) -> tuple[str, str] | None:
     """Returns what is lost and the remedy, if anything is, for a database without a WAL. SQLite removes the WAL's index
-    first, so one that is left knows what is lost."""
+    first, so an index that is left shows whether commits are lost."""
     if not os.path.exists(file):
         if not (marks := " and ".join(map(str, list_marks(file.parent)))):
             return None
@@ -109,7 +109,8 @@ LOOKS_MAX = 500
 """How often, every _LOOK_S, a start checks whether a dead server's writer has ended."""
 _LOOK_S = 0.02
 PATH_BYTES_MAX = 488
-"""SQLite's 512, less the name of a new database and of the files beside it."""
+"""The longest path of a data directory: SQLite's 512 bytes, less the name of a new database and of the files beside
+it."""
 
 
 class DataDirectory:
@@ -222,7 +223,7 @@ def _is_alive(pid: int) -> bool:
 
 
 def identify_file(file: Path) -> tuple[int, int] | None:
-    """Identifies the file at the path, if there is one."""
+    """Returns the device and inode of the file at the path, or None if there is none."""
     try:
         status = os.stat(file)
     except OSError:

@@ -1,4 +1,8 @@
-"""Claims as rows: loaded at start, deleted when their windows end. (writer.py writes them with their messages.)"""
+"""Loads claims from SQLite at start, and deletes them when their deduplication windows end.
+
+A claim reserves a deduplication id for one FIFO message, and has its sequence number. writer.py stores each claim with
+its message. The functions here that write run inside one of its commits.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from cqs.store.sqlite import catalog, sql, topics
 
 
 def read_owners(connection: sqlite3.Connection) -> set[int]:
-    """Returns the storage ids that may have claims."""
+    """Returns the storage ids of all existing queues and topics. Claims under any other id are obsolete."""
     return catalog.read_storage_ids(connection) | topics.read_storage_ids(connection)
 
 
@@ -37,7 +41,7 @@ def load(connection: sqlite3.Connection, living: Collection[int], claims: Claims
 
 
 def forget(expired: Expired, connection: sqlite3.Connection) -> None:
-    """Removes expired windows and saves the sequences that they kept, as a `Work`."""
+    """Deletes expired claims, and saves their queues' last sequence numbers, which must outlast them."""
     delete_claims([ids.key_of(address) for address in expired.addresses], connection)
     connection.executemany(
         "INSERT INTO sequences VALUES (?, ?) ON CONFLICT (queue_uid) DO UPDATE SET last = max(last, excluded.last)",
@@ -46,13 +50,13 @@ def forget(expired: Expired, connection: sqlite3.Connection) -> None:
 
 
 def delete_claims(keys: Sequence[int], connection: sqlite3.Connection) -> None:
-    """Deletes the claims with these ids, as a `Work`."""
+    """Deletes the claims with these ids."""
     for _ in sql.over_ids(connection, "DELETE FROM claims WHERE id IN", keys):
         pass
 
 
 def delete_gone_sequences(connection: sqlite3.Connection) -> None:
-    """Deletes the sequences of deleted queues and topics, as a `Work`."""
+    """Deletes the last sequence numbers of deleted queues and topics."""
     kept = {uid for (uid,) in connection.execute("SELECT queue_uid FROM sequences")}
     living = {storage_id >> GENERATION_BITS for storage_id in read_owners(connection)} if kept else kept
     connection.executemany("DELETE FROM sequences WHERE queue_uid = ?", [(uid,) for uid in kept - living])

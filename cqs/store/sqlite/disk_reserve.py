@@ -20,7 +20,7 @@ from cqs.util import system
 FILE_NAME = "ballast"
 BYTES_MAX = 33 << 20
 FREE_PART = 16
-"""It takes at most 1 / FREE_PART of the space that is free when it is made."""
+"""The reserve takes at most 1 / FREE_PART of the space that is free when it is made."""
 _BYTES_MIN = 64 << 10
 
 

@@ -21,7 +21,7 @@ other errors (a failed fsync) the frame may be there and take effect after a cra
 IF_DAMAGED = "restore a backup; `cqs backup --allow-damaged` makes one of all that can still be read"
 NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT})
 SPACE_BYTES = 32 << 20
-"""More than a commit takes."""
+"""The space that is allocated to test whether the disk is full. It is more than a commit takes."""
 
 
 class DiskFull(StoreUnavailable):
@@ -82,8 +82,10 @@ def _unwritable_text(file: Path, reason: object) -> str:
 
 
 def full_text(file: Path) -> str:
+    """Returns the error text for a full disk."""
     return f"The disk of {file.parent} is full, or a quota used up: free space there. Nothing was written."
 
 
 def gone_text(file: Path) -> str:
+    """Returns the error text for a database file that was deleted or replaced."""
     return f"{file} was deleted or replaced: put it back. Nothing was written."

@@ -1,6 +1,7 @@
-"""The store's executors off the event loop, each with its own connection: one writes, one reads.
+"""Runs SQLite's work off the event loop. Two executors, the writer and the reader, each run batches of jobs on a
+connection of their own.
 
-A thread suits work that mostly waits for the disk (reads), and for machines with one core. Under the GIL, a computing
+A thread suits work that mostly waits for the disk (reads), and machines with one core. Under the GIL, a computing
 thread takes its time from the event loop, and each hand-over costs both; a store's writer is better off as a process
 (`cqs.store.sqlite.writer_process`).
 """
@@ -91,7 +92,7 @@ class WriterState(Protocol):
 
     @property
     def failing(self) -> str:
-        """Why the last write failed, or any that met damage; "" = none did."""
+        """Why the last write failed, or why an earlier write found the file damaged. Otherwise it is ""."""
 
     def is_gone(self) -> bool:
         """Returns whether the opened file is no longer at its path (deleted or replaced)."""

@@ -1,8 +1,8 @@
-"""Accounts, users and access keys as rows of the same file: one table, a row per record, its definition as JSON.
+"""Stores accounts, users and access keys in the SQLite file: one table, with a row of JSON for each record.
 
 The table is created when first needed, so that data directories from before there were accounts still work. Secrets are
-encrypted before they get here. Functions for a `Work` (they write) or a `Query` (they read), and the `IdentityStore`
-built from them.
+encrypted before they get here. `SqliteIdentities` runs the functions below off the event loop, and those that write
+inside a commit.
 """
 
 from __future__ import annotations
@@ -244,4 +244,5 @@ def _save_usage(db: sqlite3.Connection, *, times: dict[str, int | None]) -> None
 
 
 def _count(db: sqlite3.Connection) -> None:
+    """Raises the version of all identities by one."""
     db.execute("INSERT INTO meta VALUES (?, 1) ON CONFLICT (name) DO UPDATE SET value = value + 1", (_VERSION,))

@@ -1,4 +1,4 @@
-"""Jobs and their results as bytes, between the server and its writer process.
+"""Serializes write jobs and their results, between the server and the writer, the child process that commits to SQLite.
 
     to the writer      marshal of [job, …]
     back               marshal of (wal pages, is the reserve spent, why it fails, None or pickle of [result, …])
@@ -35,7 +35,7 @@ class Reply(NamedTuple):
     is_reserve_spent: bool
     failing: str
     results: Sequence[object] | None
-    """None: every result is None."""
+    """The result or error of each job, or None if every result is None."""
 
 
 def pack_jobs(jobs: Sequence[Job]) -> bytes:

@@ -1,4 +1,5 @@
-"""The jobs that the writer accepts. Within a commit they are done by kind, not one by one:
+"""The jobs that the store gives to the writer, the thread or process that commits to SQLite. Within a commit they are
+done by kind, not one by one:
 
 appends ──► leases ──► deletes ──► everything else          a delete in the same commit as the append or lease of
                                                             its message wins, whichever was submitted first
@@ -63,7 +64,8 @@ class Relocate(msgspec.Struct, frozen=True):
 
     @property
     def wal_pages(self) -> int:
-        """Without the pages of the messages, which the writer counts when it has encoded them."""
+        """Roughly how many pages the move writes, without the messages' own. The writer counts those when it has
+        encoded them."""
         return WORK_PAGES + len(self.moves)
 
 

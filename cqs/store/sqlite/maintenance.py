@@ -1,4 +1,5 @@
-"""Maintains the file in the background, in small steps, so that no caller waits long for any of it.
+"""Maintains the SQLite file in the background, in small steps, so that no caller waits long for any of it. The writer
+is the thread or process that makes all commits.
 
     WAL      grows with each commit. At WAL_PAGES_MAX pages the checkpoint thread copies them into the file beside the
              writer; then, between two commits, the writer copies the few added meanwhile, and the WAL starts over. (No
@@ -59,8 +60,8 @@ class Maintenance:
         self._task: asyncio.Task[None] | None = None
 
     def start(self, garbage: Collection[int], gone_claims: Sequence[int]) -> None:
-        """Starts the background task. `garbage` are storage ids found at start, `gone_claims` ids of claims whose
-        queues are gone."""
+        """Starts the background task. `garbage` has the storage ids under which purged and deleted queues have left
+        messages. `gone_claims` has the ids of the deduplication claims that they have left."""
         self._garbage.update(garbage)
         self._gone_claims = gone_claims
         self._task = asyncio.get_running_loop().create_task(self._run(), name="cqs-upkeep")
@@ -88,7 +89,7 @@ class Maintenance:
             self._wake.set()
 
     async def rest(self) -> None:
-        """Returns when no work is left."""
+        """Waits until no maintenance is left to do."""
         await self._rest.wait()
 
     async def _run(self) -> None:

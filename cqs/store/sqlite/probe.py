@@ -25,8 +25,8 @@ from cqs.topic import Topic
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """Describes the database of a data directory. `problem` says what is wrong with it; "" = nothing. `damaged` is as
-    in `count_contents`."""
+    """Describes the database of a data directory. `problem` says what is wrong with it; "" = nothing. `damaged` counts
+    the messages and queues that can't be read."""
 
     path: Path
     size_bytes: int
@@ -77,7 +77,8 @@ def _connect(path: Path) -> sqlite3.Connection:
 def count_contents(
     connection: sqlite3.Connection, is_sound: Callable[[int, Message], bool] = lambda *_: True
 ) -> tuple[int, int, int]:
-    """Counts the queues, their messages, and those of either that can't be read. Raises sqlite3.Error."""
+    """Returns the numbers of readable queues, of their readable messages, and of damaged queues and messages. Raises
+    sqlite3.Error."""
     connection.text_factory = rows.decode_text
     connection.execute("BEGIN")
     try:

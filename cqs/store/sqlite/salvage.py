@@ -110,8 +110,8 @@ def _read_by_id(source: sqlite3.Connection, table: str, bounds: Sequence[int]) -
 
 
 def _read_from_both_ends(source: sqlite3.Connection, table: str) -> list[Sequence[Any]]:
-    """Reads a table from each end up to the damage. A cursor reads one row ahead, and loses it at an error. A function
-    gets them all."""
+    """Reads a table from each end up to the damage. A cursor reads one row ahead, and loses it at an error. So an SQL
+    function collects the rows instead."""
     found: list[Sequence[Any]] = []
     source.create_function("keep", -1, lambda *row: found.append(row))
     columns = source.execute("SELECT name, pk FROM pragma_table_info(?) ORDER BY cid", (table,)).fetchall()

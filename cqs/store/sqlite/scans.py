@@ -1,5 +1,8 @@
-"""The reads that go along the index by queue, each for a `Query`. Those of a queue touch neither the table of messages
-nor the entries of other queues."""
+"""Reads a queue's messages from SQLite in order, without their bodies.
+
+The index `messages_by_queue` sorts them by storage id (one shard of a queue) and by address (a message's time-ordered
+id). So a scan of one queue touches neither the table of messages nor the entries of other queues.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from cqs.store import rows
 from cqs.store.interface import Stored
 
 PAGE = 1_000
-"""Bodies that receives need wait for at most so many entries."""
+"""The number of entries in one read of a scan. A receive that needs bodies waits for at most so many."""
 _COLUMNS = "id, tail, sequence, sent_ms, visible_ms, grp"
 _WITHOUT_LEASES = f"SELECT {_COLUMNS}, NULL FROM messages"
 _WITH_LEASES = (
@@ -31,7 +34,8 @@ def read_page(
 
 
 def find_oldest(starts: Sequence[tuple[int, Sequence[int], int]], connection: sqlite3.Connection) -> dict[int, int]:
-    """Takes a uid, its storage ids and an address for each queue. Returns the first address from there on, by uid."""
+    """Returns the address of each queue's oldest message, by uid. `starts` gives each queue's uid, its storage ids, and
+    the address from which to look."""
     heads = {
         uid: [one.address for storage_id in storage_ids for one in read_page(storage_id, start, 1, False, connection)]
         for uid, storage_ids, start in starts

@@ -1,4 +1,5 @@
-"""The tables, and how a connection is opened.
+"""Defines SQLite's tables, and opens connections. A message's row is keyed by the upper part of its address, which is
+its time-ordered id.
 
     messages   id = key_of(address): 42 bits of ms, 20 of counter. One B-tree in order of time, so that a commit's
                bodies share their pages. An index by queue holds all that a scan needs (scans.py).
@@ -25,8 +26,8 @@ from cqs.features import FILE_VERSIONS
 from cqs.util import files
 
 SCHEMA_VERSION = 1
-"""Of a new file. It rises to the highest format that the file ever held (`cqs.features`). An older program must refuse
-it: it would take the messages of a queue that it can't read for garbage."""
+"""The version of a new file. A file's version rises to the highest format that the file ever held (`cqs.features`). An
+older program must refuse it: it would take the messages of a queue that it can't read for garbage."""
 FILE_NAME = "messages.db"
 PAGE_BYTES = 8_192
 CACHE_KIB = 4_096
@@ -96,11 +97,11 @@ CREATE TABLE IF NOT EXISTS topics (
     PRIMARY KEY (account, name, subscription)
 ) WITHOUT ROWID;
 """
-"""Also created at each start: a file may be older than one of them. An older program ignores them."""
+"""The tables and indexes that an older file may lack, and that each start creates. An older program ignores them."""
 INDEX = "CREATE INDEX IF NOT EXISTS messages_by_queue ON messages (queue, id, tail, sequence, sent_ms, visible_ms, grp)"
-"""An older program keeps it up to date without knowing it."""
+"""The index of messages by queue. An older program keeps it up to date without knowing it."""
 _INDEXING_BYTES = 200
-"""For a message: its entry in the sort, in the WAL and in the file."""
+"""The disk space that building the index needs for each message: its entry in the sort, in the WAL and in the file."""
 
 
 def connect(path: Path, *, is_new: bool = False) -> sqlite3.Connection:

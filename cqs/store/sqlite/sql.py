@@ -1,4 +1,4 @@
-"""Statements over many rows at once.
+"""Runs SQLite statements over many rows at once.
 
 A statement costs about as much as a row: Python binds, SQLite starts and ends, the GIL is released and reacquired, and
 a busy event loop may hold it meanwhile. So n rows go in as multi-row INSERTs of 64, 32, … 1 rows (at most seven for
@@ -31,8 +31,8 @@ def _placeholders(before: str, item: str, count: int, after: str) -> str:
 def insert(
     connection: sqlite3.Connection, before: str, rows: Sequence[RowType], after: str = ""
 ) -> Iterator[tuple[Sequence[RowType], int]]:
-    """Runs `before VALUES rows after` in as few statements as possible; yields each statement's rows and how many
-    changed."""
+    """Inserts the rows with as few statements as possible. `before` is the SQL up to VALUES, and `after` follows the
+    values. Yields each statement's rows, and how many rows it changed. Statements run only as the caller iterates."""
     item = f"({','.join('?' * len(rows[0]))})" if rows else ""
     start = 0
     while start < len(rows):
@@ -46,7 +46,9 @@ def insert(
 def over_ids(
     connection: sqlite3.Connection, before: str, keys: Sequence[int], after: str = "", first: Iterable[Value] = ()
 ) -> Iterator[sqlite3.Cursor]:
-    """Runs `before (keys) after` for all keys; `first` are values for placeholders in `before`."""
+    """Runs a statement with an IN list for each chunk of the row ids `keys`, and yields its cursor. `before` is the SQL
+    up to the list, and `after` follows it. `first` has the values for placeholders in `before`. Statements run only as
+    the caller iterates."""
     for start in range(0, len(keys), IDS_MAX):
         chunk = list(keys[start : start + IDS_MAX])
         count = 1 << (len(chunk) - 1).bit_length()
@@ -55,7 +57,8 @@ def over_ids(
 
 
 def present(connection: sqlite3.Connection, table: str, storage_id: int, addresses: Sequence[int]) -> set[int]:
-    """Returns those of the addresses that the queue has in `table`, `messages` or `claims`."""
+    """Returns which of the addresses (message ids) have a row of this storage id in `table`, which is "messages" or
+    "claims"."""
     found: set[int] = set()
     select = f"SELECT id, tail FROM {table} WHERE queue = ? AND id IN"
     for cursor in over_ids(connection, select, [ids.key_of(address) for address in addresses], first=(storage_id,)):

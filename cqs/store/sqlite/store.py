@@ -1,6 +1,8 @@
-"""The store as the service sees it: composes the parts, and holds the state of the event loop.
+"""The SQLite store, as the service sees it. It turns each call into a job for the writer or the reader, which own the
+file and run off the event loop.
 
-On the loop: claims, and leases nobody waits for. Writer and reader own the file.
+The loop keeps two things in memory: claims, which reserve the deduplication ids of FIFO sends, and leases (records of
+receives) that are not written yet.
 """
 
 from __future__ import annotations

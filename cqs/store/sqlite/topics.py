@@ -1,4 +1,5 @@
-"""Topics as rows (`cqs.store.topic_rows`). Functions for a `Work` (they write) or a `Query` (they read)."""
+"""Reads and writes topics in SQLite: a row for each topic, and one for each subscription (`cqs.store.topic_rows`). The
+store runs these functions off the event loop, and those that write inside a commit."""
 
 from __future__ import annotations
 
@@ -68,6 +69,8 @@ def _update(
 
 
 def keep_signing_key(offered: str, connection: sqlite3.Connection) -> str:
+    """Stores the offered key for signing notifications, unless there is one or `offered` is "". Returns the stored key,
+    or ""."""
     if offered:
         connection.execute("INSERT OR IGNORE INTO meta VALUES ('signing_key', ?)", (offered,))
     row = connection.execute("SELECT value FROM meta WHERE name = 'signing_key'").fetchone()

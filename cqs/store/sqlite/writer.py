@@ -1,4 +1,5 @@
-"""The writer: in its own process or thread, with its own connection.
+"""The writer, which commits batches of jobs to the SQLite file. It runs in its own process or thread, with its own
+connection.
 
     jobs ──► plan (encode rows; a job that can't be encoded fails alone) ──► BEGIN ─ rows ─ COMMIT ──► results
                                                                               │
@@ -98,8 +99,8 @@ class Writer:
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
         self.failing = ""
-        """Why the last write failed; "" = it did not. Deletes that work do not end the failing of sends, and
-        nothing ends that of a damaged file."""
+        """Why the last write failed, or "". After a failed send, deletes that work do not clear it. After damage to the
+        file, nothing does."""
         self._damage = ""
         self._is_append_failing = False
 

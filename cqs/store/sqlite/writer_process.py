@@ -1,4 +1,4 @@
-"""The writer process, seen from the server.
+"""Starts and feeds the writer, the child process that makes the server's commits to SQLite.
 
     event loop  ── one frame a commit ──►  writer process ──► messages.db-wal
                 ◄─ one frame back ───────  (cqs.store.sqlite.writing)

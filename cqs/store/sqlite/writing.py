@@ -1,10 +1,11 @@
-"""The writer process: `python -m cqs.store.sqlite.writing SOCKET FILE`, started by `cqs.store.sqlite.writer_process`.
+"""The program of the child process that commits the server's writes to SQLite. `cqs.store.sqlite.writer_process` starts
+it as `python -m cqs.store.sqlite.writing SOCKET FILE`.
 
     SOCKET ──► jobs ──► Writer (BEGIN ─ rows ─ COMMIT) ──► results ──► SOCKET
 
 It lives as long as the other end of the socket is open: when the server is gone, it finishes its current commit and
-ends. The server handles signals. It inherited the data directory's lock, so no other server can start before both are
-gone. Its first reply says that it is ready, or why it can't start.
+ends. The server handles signals. The child has inherited the data directory's lock, so no other server can start before
+both are gone. Its first reply says that it is ready, or why it can't start.
 """
 
 from __future__ import annotations

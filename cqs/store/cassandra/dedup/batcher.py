@@ -1,4 +1,8 @@
-"""Takes claims and sequences: requests that arrive for a queue while one conditional write runs go into the next.
+"""Claims deduplication ids and sequence numbers for FIFO sends, in batches. Requests that arrive for a queue while one
+conditional write runs go into the next.
+
+A claim reserves an id for one message during the deduplication window. It is pending until that message is stored, and
+then confirmed. To fence a message is to delete it so that even a late insert has no effect.
 
 call ─┐                    ┌─ applied: all of them are new
 call ─┼─► one batch ───────┤
@@ -40,6 +44,7 @@ CLAIMS_MAX = 100
 ROUND_S_MAX = 5.0
 """How long a batch is tried. The rest of APPEND_MS_MAX, counted from the claim, is for the appends that must follow."""
 UNKNOWN_MAX = 3
+"""The number of attempts with an unknown outcome after which a batch fails."""
 SEQUENCES_KEPT = 10_000
 
 

@@ -1,5 +1,9 @@
 """Decides whether a FIFO message of unknown outcome counts as stored; only then may it be delivered.
 
+A send's claim reserves its deduplication id, and a confirmation records that its message was stored. Another send may
+take an unconfirmed claim over. It announces that by a notice, and then fences the first message off: it deletes the
+message so that even a late insert has no effect.
+
 An append that failed in part may have left its message on a minority of the replicas. One quorum then finds the
 message, another does not find its confirmation, and whoever takes its claim over may fence off a message that a cache
 already delivers. So both sides write before they read; each write is on a quorum, hence at least one sees the other's:
@@ -53,9 +57,10 @@ SKEW_MS_MAX = 10_000
 CONFIRMED_MARGIN_MS = 600_000
 """How much longer than its window a confirmation is kept."""
 YOUNG_MS = DEDUP_WINDOW_MS + 2 * PENDING_MS + SKEW_MS_MAX
-"""Older messages have no claim that could be taken over: its window has ended."""
+"""The age up to which a message's claim could be taken over. After that, its deduplication window has ended."""
 SEEK_S = 0.5
-"""A quorum that includes a replica with the message finds it, so a replica that does not answer is not waited for."""
+"""The deadline of `seek`. A quorum that includes a replica with the message finds it, so a replica that does not answer
+is not waited for."""
 FINAL = 0
 """Stands for the taker of a notice that is final: no message has this address."""
 
@@ -90,8 +95,9 @@ class InDoubtResolver:
         return {keys[key]: row for key, row in found.items()}
 
     async def rule(self, queue: Queue, address: int, by: int) -> Ruling:
-        """Decides about a message whose claim is old, or of this process. `by` names the taker: an address of its own.
-        UNDECIDED while another one may be at work. Raises StoreUnavailable, OutcomeUnknown: call it again."""
+        """Decides whether a message is stored or fenced off. Its claim must be old, or of this process. `by` identifies
+        the taker by the address (id) of its own message. Returns UNDECIDED while another taker may be at work. Raises
+        StoreUnavailable, OutcomeUnknown: call it again."""
         for _ in range(ATTEMPTS_MAX - 1):
             with contextlib.suppress(OutcomeUnknown):
                 return await self._rule_once(queue, address, by)

@@ -1,4 +1,8 @@
-"""Claims as rows: acquired, taken over and released by conditional batches in the queue's one partition.
+"""Builds the reads and conditional writes of the table `claims`.
+
+A claim reserves a deduplication id for one FIFO message during the deduplication window, and has its sequence number.
+The columns `at` and `tail` hold that message's address, its id. A queue's claims share one partition, so one batch can
+take several:
 
 UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence < 1041      ┐ all
 INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or
@@ -23,10 +27,10 @@ from cqs.store.interface import Claim, Wanted
 TTL_MARGIN_MS = 300_000
 """How much longer a row is kept than its window, to allow for clock skew."""
 TTL_MS_MIN = 600_000
-"""How long a notice is kept, which has no window."""
+"""The shortest TTL of a row. It is also that of a notice, a row that announces a takeover and has no window."""
 
 Id = tuple[str, str]
-"""(scope, deduplication id)"""
+"""Identifies a claim within its queue by scope ("" or a message group) and deduplication id."""
 
 
 class Found(NamedTuple):
@@ -48,15 +52,17 @@ class Take(NamedTuple):
 
 
 def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Write:
-    """Takes the numbers from `first` to `last`, if they are above all earlier ones. `known`: the last one seen."""
+    """Returns the write that takes the sequence numbers from `first` to `last`, if they are above all earlier ones.
+    `known` is the last number seen, if any."""
     if known is None:
         return Write(cql.FIRST_SEQUENCE, (last, queue.shard_uid))
     return Write(cql.RAISE_SEQUENCE, (last, queue.shard_uid, first))
 
 
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
-    """Writes the claim into an empty place, or into that of `old`. There it must outlive the row's key, which has the
-    TTL of its INSERT, and 0.5.0 made that TTL_MS_MIN longer than the window. A key without cells refuses all claims."""
+    """Returns the write that inserts the claim, or replaces the claim `one.old`. A replacement must outlive the row's
+    key, which has the TTL of its INSERT, and 0.5.0 made that TTL_MS_MIN longer than the window. A key without cells
+    refuses all claims."""
     request = one.request
     address = (ids.key_of(request.address), ids.tail_of(request.address))
     key = (queue.shard_uid, queue.generation, request.scope, request.dedup_id)
@@ -69,7 +75,7 @@ def take(queue: Queue, one: Take, now_ms: int) -> Write:
 
 
 def give_up(queue: Queue, key: Id, address: int) -> Write:
-    """Deletes the claim, if this address still holds it."""
+    """Returns the write that deletes the claim, if this address still holds it."""
     return Write(
         cql.GIVE_UP_CLAIM, (queue.shard_uid, queue.generation, *key, ids.key_of(address), ids.tail_of(address))
     )

@@ -1,4 +1,7 @@
-"""Deduplication windows of FIFO queues, shared by all nodes.
+"""Deduplicates FIFO sends across all nodes, through Cassandra.
+
+A send first claims its deduplication id, which reserves the id for its message's address (the message's own id). The
+window is the time for which later sends with that deduplication id count as duplicates.
 
                     claim (conditional write)      append: message and confirmation, one mutation
          no row ─────────────────────────► pending ───────────────────────────────────► confirmed ──► the window ends
@@ -20,8 +23,9 @@ or taken over can't result in a second message.
 
 Within a process, calls wait for each other's appends; for those of other nodes they poll, less and less often.
 
-Nothing is decided about a claim whose window is over: its confirmation ends soon after, and by that alone, a message
-that was found and acknowledged although its append had no answer could not be told from one that was never stored.
+Nothing is decided about a claim whose window is over, since its confirmation expires soon after. A message whose append
+had no answer may have been found and acknowledged. Without the confirmation, it would look like one that was never
+stored.
 """
 
 from __future__ import annotations
@@ -40,6 +44,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.interface import Claim, Wanted
 
 APPEND_MS_MAX = 8_000
+"""How long after its claim a message's append may still begin."""
 POLL_S_MIN, POLL_S_MAX = 0.05, 0.5
 
 
@@ -72,15 +77,16 @@ class Claims:
         self._pending: dict[tuple[int, Id], _Pending] = {}
         self._by_address: dict[int, _Pending] = {}
         self._appending: set[int] = set()
-        """These stay pending beyond their window, or `end_append` could not tell how late they are."""
+        """The addresses whose appends are under way. They stay pending beyond their window, or `end_append` could not
+        tell how late they are."""
 
     def __len__(self) -> int:
         """Returns how many claims of this process are pending."""
         return len(self._by_address)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        """Claims deduplication ids, as `MessageStore.claim` describes. A claim is as old as the first write that may
-        have made it:
+        """Returns a claim for each request: a new sequence number, or the first message's if the deduplication id is
+        taken. Waits while another send's claim is pending. A claim is as old as the first write that may have made it:
 
         node A                                       node B, same id
         claims: applied, but no answer; pauses       fences A's address, takes over
@@ -195,7 +201,7 @@ class Claims:
             self._forget(pending)
 
     async def _settle_doubt(self, pending: _Pending) -> None:
-        """Settles it once for all callers, so that they continue in the order in which they came."""
+        """Settles a claim in doubt once for all callers, so that they continue in the order in which they came."""
         if pending.settling is None:
             pending.settling = asyncio.ensure_future(self._settle(pending))
         try:

@@ -1,4 +1,5 @@
-"""The circuit breaker: once no request has been answered for a while, calls are rejected at once until one is.
+"""A circuit breaker for Cassandra. Once no request has been answered for a while, it rejects calls at once, until a
+probe is answered.
 
 A coordinator that has lost the other replicas learns it after 10 to 20 s, and until then lets each request wait for
 them: 2 s a write, 5 s a read. Every call would wait that long, and those behind it as long again: writes for the same
@@ -8,8 +9,9 @@ partition, or the next step of a FIFO send.
     time no other request has had one ────────────► open: calls are rejected, nothing is written
                                                     a probe every PROBE_PAUSE_S ── any answer ──► closed
 
-What fails in less time, or while other requests are answered, does not open it: a slow partition, one lost connection.
-`session` says how long that time is: longer while all hosts seem to be up, because they may only pause.
+A shorter failure does not open the breaker, nor does one during which other requests are answered: a slow partition,
+one lost connection. `session` says how long that time is: longer while all hosts seem to be up, because they may only
+pause.
 """
 
 from __future__ import annotations

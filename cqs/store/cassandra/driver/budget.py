@@ -9,7 +9,7 @@ heartbeats. The excess waits here instead:
                                                    at most half for each
 
 Unlike a waiter of `cqs.util.fair_semaphore`, a call keeps its age across steps, is measured only at its turn, and gives
-up by the clock, on which the low-water marks rely.
+up at a deadline. Scans rely on that deadline to know how late a write can arrive (low_water.py).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from cqs.store.cassandra.driver.congestion import CongestionWindow
 
 BEHIND_S = 2.0
 WAITERS_MAX = 2_000
-"""Of one queue."""
+"""The maximum number of waiting calls of one queue."""
 _BEHIND = "Cassandra is behind with this queue's messages. Nothing was written."
 
 
@@ -46,7 +46,7 @@ class ByteBudget:
         self._total = 0
         self._held: dict[Hashable, int] = {}
         self._waiters: dict[Hashable, list[_Waiter]] = {}
-        """In the order of the queues' turns."""
+        """The waiting calls of each queue, in the order of the queues' turns."""
 
     @property
     def _bytes_max(self) -> int:

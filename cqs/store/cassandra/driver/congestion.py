@@ -1,4 +1,5 @@
-"""Congestion control for large messages: how many of their bytes may be in flight, by the latency of small writes.
+"""Congestion control for large messages. The window is how many of their bytes may be in flight to or from Cassandra,
+and it follows the latency of small writes.
 
 No fixed number suits both a Cassandra that has CPU to spare and one that has none. So large work yields to small, as
 LEDBAT (RFC 6817) does: the lowest recent latency is that of a quiet store, and what exceeds it is time in a queue.
@@ -18,7 +19,8 @@ from cqs.limits import MESSAGE_SIZE_MAX
 
 WINDOW_MIN = MESSAGE_SIZE_MAX
 WINDOW_MAX = 7 << 20
-"""With the small writes in flight, this is `streams.UNANSWERED_BYTES_MAX`."""
+"""The largest window. With the small writes in flight, it adds up to a connection's limit,
+`streams.UNANSWERED_BYTES_MAX`."""
 DELAY_S_MAX = 0.025
 """A write is slow if it takes this much longer than twice the lowest latency."""
 PERIOD_S = 300.0
@@ -36,8 +38,9 @@ class CongestionWindow:
         self._lowest_before: dict[Hashable, float] = {}
 
     def observe(self, route: Hashable, began_s: float, ended_s: float, *, has_failed: bool = False) -> None:
-        """Takes the times of a small request. It is compared only with those of the same `route`. One that has failed
-        may be slow, but never sets the lowest latency."""
+        """Records the latency of a small request, and halves the window if that shows congestion. The request is
+        compared only with those of the same `route`. One that has failed may be slow, but never sets the lowest
+        latency."""
         if ended_s >= self._period_end_s:
             self._lowest, self._lowest_before, self._period_end_s = {}, self._lowest, ended_s + PERIOD_S
         latency_s = ended_s - began_s
@@ -48,6 +51,7 @@ class CongestionWindow:
             self.size, self._halved_s = max(WINDOW_MIN, self.size // 2), ended_s
 
     def grow(self, answered: int) -> None:
-        """Takes the bytes of a large request that ended while others waited."""
+        """Widens the window, unless there is congestion. `answered` is the size of a large request that ended while
+        others waited."""
         if not self._is_congested:
             self.size = min(WINDOW_MAX, self.size + WINDOW_MIN * answered // self.size)

@@ -1,15 +1,24 @@
 """The connection to a Cassandra cluster: discovery, plain CQL at start-up, and closing. Here the driver works in
 threads of its own; `session` sends prepared requests from the event loop.
 
-There are five profiles. PLAIN, for reads and stamped writes: when a node has not answered within HEDGE_S, a second one
-is asked too (speculative execution), so that a paused node costs half a second and not a timeout. DECIDE, for
-conditional writes: sent once, serial within the data centre (LOCAL_SERIAL), because the other one may be lost just when
-homes must move; `homes` has an epoch for the case that both decide during a partition. MESSAGES, for the writes of
-sends and deletes: like PLAIN or, with `is_each`, acknowledged by a quorum in every data centre (EACH_QUORUM), so that
-no data centre misses any when the other is lost; while one is unreachable, such writes are refused. CATALOGUE, for the
-conditional writes of queues: like DECIDE, but serial across the data centres (SERIAL), since a name that is created in
-both at once would be two queues; while too few replicas are alive, DECIDE is used instead, unless `is_each`. REPLICAS,
-for reads of what a minority of the replicas may have: answered by all of them, or not at all.
+Each request uses one of the driver's execution profiles. These are the main five.
+
+PLAIN is for reads and stamped writes: when a node has not answered within HEDGE_S, a second one is asked too
+(speculative execution), so that a paused node costs half a second and not a timeout.
+
+DECIDE is for conditional writes. They are sent once, and are serial within the data centre (LOCAL_SERIAL), because the
+other one may be lost just when its queues must move here. The table `homes` numbers such moves, for the case that both
+decide during a partition.
+
+MESSAGES is for the writes of sends and deletes. It is like PLAIN or, with `is_each`, acknowledged by a quorum in every
+data centre (EACH_QUORUM), so that no data centre misses any when the other is lost; while one is unreachable, such
+writes are refused.
+
+CATALOGUE is for the conditional writes of queues. It is like DECIDE, but serial across the data centres (SERIAL), since
+a name that is created in both at once would be two queues; while too few replicas are alive, DECIDE is used instead,
+unless `is_each`.
+
+REPLICAS is for reads of data that only a minority of the replicas may have. All replicas must answer.
 
 A silent node is sent a heartbeat after HEARTBEAT_S, and counts as down when it does not answer within as long again;
 the driver's default of 30 s is too long. Until then, each request to it holds one of the connection's 32,768 stream ids
@@ -18,10 +27,10 @@ even if a second node has answered (`streams`).
 The driver gets the hosts' addresses once, and learns of new ones only from a node that it still reaches. So when it
 reaches none and a name has an address that it does not know, it is replaced by a new one.
 
-TCP_NODELAY, which the driver does not set: otherwise a request may wait up to 40 ms for the server's delayed ACK of the
-previous one.
+Sockets get TCP_NODELAY, which the driver does not set. Otherwise a request may wait up to 40 ms for the server's
+delayed ACK of the previous one.
 
-Protocol version 4: it takes a fifth less client CPU than 5, whose frames repeat TCP's checksums.
+Protocol version 4 is used, since it takes a fifth less client CPU than 5, whose frames repeat TCP's checksums.
 """
 
 from __future__ import annotations
@@ -65,8 +74,9 @@ MESSAGES = "messages"
 CATALOGUE = "catalogue"
 REPLICAS = "replicas"
 EVERYWHERE = "everywhere"
+"""The profile for a request that needs a quorum in every data centre."""
 SERIAL_READ = "serial read"
-"""For a read that must see the conditional writes of all data centres."""
+"""The profile for a read that must see the conditional writes of all data centres."""
 _ALL = "all"
 HEDGE_S = 0.5
 PROTOCOL_VERSION = 4
@@ -199,6 +209,7 @@ def _list_replicated(cluster: Cluster, keyspace: str) -> list[str]:
 
 
 PER_NODE_S = 10.0
+"""The deadline of a query that goes to one chosen node."""
 
 
 class ClusterConnection:

@@ -1,8 +1,10 @@
-"""The first attempt of a write of messages or leases: encoded here, and sent over one of the driver's connections.
+"""A fast path for the first attempt to write messages or leases to Cassandra. The request is encoded here, and sent
+over one of the driver's connections.
 
 Nearly all requests are such writes, and nearly all succeed at once. For each, the driver would build a bound statement,
-a query plan and a future with locks, and a whole cluster would carry 10 % fewer single messages and 17 % fewer in tens
-(medians of ten paired rounds; one API process, Redis and one Cassandra node on two cores). Only success is handled:
+a query plan and a future with locks, and a whole cluster would carry 10 % fewer single messages and 17 % fewer in
+batches of ten (medians of ten paired rounds; one API process, Redis and one Cassandra node on two cores). Only success
+is handled:
 
     write ──► a live replica ──► written                                      DONE
                 │    ├─────────► refused before it wrote (no quorum …)        UNSENT ─┐
@@ -116,7 +118,8 @@ def build_request(writes: Sequence[tuple[Packer, Sequence[object]]], consistency
 
 
 BYTES_MAX = 256 << 10
-"""Beyond this the bytes cost more than the driver, and sending them twice to a slow node would slow it further."""
+"""The largest request that is sent this way. Beyond this the bytes cost more than the driver, and sending them twice to
+a slow node would slow it further."""
 
 
 class Attempt(Enum):

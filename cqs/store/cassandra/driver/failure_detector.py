@@ -35,11 +35,11 @@ from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
 PING_S = 0.1
 ANSWER_S = 0.3
 SLOW_S = (0.4, 0.8, inf)
-"""By how many conditional writes in a row were given up for being slow."""
+"""The time after which a conditional write counts as slow, by how many in a row were given up for that."""
 LOST_S = 30.0
 """How long Cassandra may go on waiting for a node that was lost."""
 NODES_MIN = 3
-"""With fewer, those that are left without one are no majority."""
+"""The smallest number of nodes among which any is suspected. With fewer, the remaining nodes are no majority."""
 
 
 class GivenUp(OperationTimedOut):  # type: ignore[misc]

@@ -3,8 +3,9 @@
 A conditional write of unknown outcome may have happened. Retrying is safe, since the condition then no longer holds;
 but "not applied" may then mean "applied by my own first attempt". So the caller says how to recognize its own write.
 
-The writes of the catalogue, which queue a name is, are decided by all data centres, and by this one alone while too few
-replicas are alive for that: the others are lost, or the link to them. With `is_each` it is refused then.
+Writes of the catalogue, which maps names to queues, are decided by all data centres. While too few replicas can be
+reached for that, this data centre decides alone. If writes must reach every data centre (`Options.is_each`), they are
+refused instead.
 """
 
 from __future__ import annotations

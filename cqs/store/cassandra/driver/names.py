@@ -1,5 +1,5 @@
-"""The configured host names and their addresses of the moment. The driver knows nodes by address only. It is given no
-names, since it would resolve them only once, and block the event loop for that."""
+"""Resolves the configured names of Cassandra's hosts to their current IP addresses. The driver knows nodes by address
+only. It is given no names, since it would resolve them only once, and block the event loop for that."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cqs.util.resolver import RESOLVER, Unresolved
 
 
 async def resolve_hosts(options: Options) -> tuple[tuple[str, ...], dict[str, Unresolved]]:
-    """Returns the hosts' addresses, in order; and by host that has none, the reason."""
+    """Returns the hosts' addresses, in order, and the error of each name that could not be resolved."""
     addresses, failures = list[str](), dict[str, Unresolved]()
     RESOLVER.keep(options.hosts)
     for host in options.hosts:

@@ -74,13 +74,13 @@ class LoopConnection(CheckedConnection):
     was_accepted: ClassVar[bool] = False
     """A node has accepted the password before."""
     certificate_name: ClassVar[Callable[[str], str]]
-    """Of an address."""
+    """Returns the name that the certificate of the node at an IP address must have."""
     refusals: ClassVar[dict[str, str]]
     """By address: why the last attempt to connect failed, if a password or a certificate is the reason."""
 
     is_closed: bool
     heard: asyncio.Future[bool] | None = None
-    """Becomes True when the next bytes arrive."""
+    """The future of a ping, which becomes True when the next bytes arrive."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         """Connects; returns before the node has answered. Raises OSError; ConnectionShutdown: its loop is closed."""

@@ -16,12 +16,14 @@ from cqs.store.cassandra.driver.errors import describe_error
 from cqs.store.cassandra.statements import Statement
 
 QUIET_S = 15.0
-"""A guardrail may refuse a statement for some values only. So a refusal lasts this long even if others are accepted."""
+"""How long a refusal is reported even if the host then accepts the statement. A guardrail may refuse only some
+values."""
 KEPT_S = 900.0
-"""For a statement that is not sent to the host again."""
+"""How long a refusal is reported if the statement is not sent to the host again."""
 _TABLE = re.compile(r"\b(?:FROM|INTO|UPDATE) ([\w.]+)")
 _NO_RULE = re.compile("Unable to perform authorization|Key length of")
-"""The host could not read the permissions, or a client asked for a name that is longer than any key."""
+"""Matches errors that are no refusals: the host could not read the permissions, or a client asked for a name that is
+longer than any key."""
 
 
 def is_refusal(error: object) -> bool:
@@ -55,6 +57,7 @@ class Refusals:
         self._found[address, statement] = _Refusal(text, self._now_s())
 
     def record_success(self, address: str, statement: Statement) -> None:
+        """Records that the host accepted the statement, so that an earlier refusal lasts only QUIET_S."""
         if known := self._found.get((address, statement)):
             known.lasts_s = QUIET_S
 

@@ -22,9 +22,9 @@ from typing import Any, NamedTuple
 from cqs.errors import StoreUnavailable
 
 SKEW_S_MAX = 2.0
-"""With more, a heartbeat could seem expired before the next one is written."""
+"""How far a host's clock may differ. With more, a heartbeat could seem expired before the next one is written."""
 VOTE_S, SKEWED_VOTE_S = 60.0, 5.0
-"""A vote is repeated after so long: usually, and while a host is off."""
+"""The usual time between two votes, and the time while a host's clock is off."""
 
 
 class _Reading(NamedTuple):
@@ -72,7 +72,7 @@ class RingClock:
         return reading.low_s + self._now_s()
 
     async def vote(self, hosts: Collection[Any]) -> None:
-        """Asks all of them, and judges those that answer. Never raises."""
+        """Asks all hosts for their time, takes the median, and excludes the hosts that differ from it. Never raises."""
         fresh: dict[Any, _Reading] = {}
 
         async def ask(host: Any) -> None:

@@ -3,10 +3,10 @@
 Reads and plain writes are idempotent by their timestamps: they are also sent to a second node when the first one is
 slow, and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes
 for as long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
-get two thirds of it in all, less what a write has waited for others to its partition. Conditional writes are sent once.
-Writes of messages and leases are first tried in a cheaper way (`direct_write`), within the same time.
-`failure_detector` keeps all of them from waiting for one node that was lost. One small write at a time is timed for
-`congestion`.
+together get two thirds of `request_ms`, less the time that a write has waited for earlier writes to its partition.
+Conditional writes are sent once. Writes of messages and leases are first tried in a cheaper way (`direct_write`),
+within the same time. `failure_detector` keeps all of them from waiting for one node that was lost. One small write at a
+time is timed for `congestion`.
 
 Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
 clock is sent none (`ring_clock`).
@@ -89,7 +89,7 @@ class Session(ClusterConnection):
         self._waiting: set[asyncio.Future[list[Any]]] = set()
         self._window, self._is_timing = CongestionWindow(), False
         self.large_budget = ByteBudget(self._window, now_s)
-        """For all who write or read large messages."""
+        """The budget of bytes in flight that all writes and reads of large messages share."""
 
     async def prepare(self) -> None:
         """Prepares the statements that every keyspace can run. Raises StoreUnavailable."""

@@ -48,7 +48,8 @@ REPLACE_S = 5.0
 STREAMS_MAX = 24_000
 """A connection with so many unanswered requests is closed. At 32,767 the driver would block the event loop."""
 UNANSWERED_BYTES_MAX = 10 << 20
-"""Cassandra stops reading from an address whose requests hold a fortieth of its heap: 12.8 MiB of 512."""
+"""The unanswered bytes at which a connection takes no more large requests. Cassandra stops reading from an address
+whose requests hold a fortieth of its heap: 12.8 MiB of 512."""
 SMALL_REQUEST_BYTES = 16 << 10
 """Requests up to this size are sent beyond UNANSWERED_BYTES_MAX too."""
 _OVERLOADED = OverloadedErrorMessage.error_code.to_bytes(4)
@@ -57,7 +58,7 @@ _VOID_FRAME = (0, ResultMessage.opcode, RESULT_KIND_VOID.to_bytes(4))
 _VOID = ResultMessage(RESULT_KIND_VOID)
 
 Columns = Sequence[tuple[Any, ...]]
-"""Keyspace, table, name and type of each."""
+"""The keyspace, table, name and type of each column of a result."""
 
 _log = structlog.get_logger("cqs.store")
 
