@@ -1,2 +1,2 @@
-"""What the server counts and measures about itself, below the service: plain numbers in slotted objects on the hot
-path, converted to Prometheus families only for a scrape."""
+"""The server's own metrics. They are plain numbers on the hot path, and become Prometheus families only for a
+scrape."""

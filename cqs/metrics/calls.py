@@ -22,7 +22,7 @@ class CallStats:
     def __init__(self) -> None:
         self.ok = 0
         self.failures: Counter[str] = Counter()
-        """By the error's query code."""
+        """The number of failed calls, by the error's code in the query protocol."""
         self.duration = Histogram.of(REQUEST_SECONDS)
 
 

@@ -1,4 +1,5 @@
-"""Produces the text of a scrape: the library writes the node's families, `queue_text` those of queues and topics.
+"""Produces the text of a `/metrics` scrape. prometheus_client writes the node's metrics, and `queue_text` writes those
+of queues and topics.
 
 A scrape takes a `Snapshot` in the event loop (the values that must be read there) and formats it in a thread. The
 counters themselves are read while they grow: each value is right, and none ever decreases.

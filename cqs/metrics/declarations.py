@@ -2,8 +2,8 @@
 names.
 
 Names follow Prometheus: prefix `cqs_`, base units, `_total` for counters. The help includes CloudWatch's name where
-there is one. A metric with the labels `account` and `queue` has a series for each admitted queue and one, `_other`, for
-all others (`cqs.metrics.queues`); likewise with `topic`.
+there is one. A metric with the labels `account` and `queue` has a series for each of a limited number of queues and
+one, `_other`, for all others (`cqs.metrics.queues`); likewise with `topic`.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ class Scope(StrEnum):
     """What a metric covers."""
 
     NODE = "node"
-    """This process; sum over the nodes."""
+    """The metric describes this process. Sum it over the nodes."""
     SHARED = "shared"
-    """State shared by all nodes; one exports it (one per data centre, of queues), so that sums over nodes are right."""
+    """The metric describes state that all nodes share. Only one node exports it, so that sums over nodes are right. For
+    the metrics of queues, that is one node in each data centre."""
 
 
 class Metric(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +51,7 @@ class Metric(msgspec.Struct, frozen=True, kw_only=True):
 
 
 ALL: list[Metric] = []
-"""In the order of declaration."""
+"""All metrics, in the order of declaration."""
 
 
 def _declare(name: str, kind: Kind, help_text: str, *, labels: tuple[str, ...] = (), word: str = "",
@@ -110,7 +111,7 @@ QUEUE_COUNTERS: dict[str, Metric] = {
     "arrived": _of_queue("messages_arrived", "Messages that were moved to this queue rather than sent to it."),
     "purges": _of_queue("purges", "Purges of the queue."),
 }
-"""By the field of `QueueStats` that feeds them."""
+"""The counters of a queue, by the field of `QueueStats` that feeds them."""
 
 TOPIC_COUNTERS: dict[str, Metric] = {
     "published": _of_topic(
@@ -119,7 +120,7 @@ TOPIC_COUNTERS: dict[str, Metric] = {
     "deduplicated": _of_topic("messages_deduplicated", "Publishes that were duplicates by deduplication id."),
     "unmatched": _of_topic("messages_unmatched", "Published messages that matched no subscription."),
 }
-"""By the field of `TopicStats` that feeds them."""
+"""The counters of a topic, by the field of `TopicStats` that feeds them."""
 TOPIC_COPIES = _of_topic(
     "copies",
     "Copies for matching subscriptions: delivered; or, if refused, dead_lettered, kept or dropped. A webhook's is "
@@ -207,7 +208,7 @@ SHARD_GAUGES: dict[str, Metric] = {
     ),
     "needs_servers": _depth("shards_need_servers", "1 if the load needs more shards than there are Redis servers."),
 }
-"""By the field of `Scale` that feeds them."""
+"""The gauges of a sharded queue, by the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
 QUEUE_PAUSED = _depth("queue_paused", "1 while the queue is paused; also for 20 backlogs beyond queue_series.")
 QUEUE_STALLED = _declare(

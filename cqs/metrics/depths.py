@@ -1,5 +1,8 @@
-"""How full the queues are, as last counted: used by scrapes, charts and the console, so that they need not ask the
-cache for every queue. `cqs.node.statistics` counts every few seconds. An idle queue may have no depth: it is empty."""
+"""Keeps each queue's depth: its message counts, as `cqs.node.statistics` takes them every few seconds.
+
+Scrapes, charts and the console read them here, so that they need not ask the cache for every queue. An idle queue may
+have no depth, which means that it is empty.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,11 @@ class Scale(msgspec.Struct, frozen=True, kw_only=True):
     """Describes how a queue's shards compare with its load."""
 
     wanted: int
-    """How many the load asks for, also above the cap."""
+    """How many shards the load asks for, even if that is more than the queue may have."""
     writable: int
     readable: int
     is_at_cap: bool
-    """It has as many as it may, and needs more."""
+    """Whether the queue has as many shards as it may, and needs more."""
     needs_servers: bool
     """It needs, and may have, more shards than there are Redis servers."""
 
@@ -35,9 +38,9 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
     is_pool: bool = False
     paused_tenants: int = 0
     shards: tuple[Counts, ...] = ()
-    """What `counts` is the sum of: the readable shards, in order."""
+    """The counts of each readable shard, in order. `counts` is their sum."""
     scale: Scale | None = None
-    """Only in a scrape, and only of a queue with a layout."""
+    """How the shards compare with the load. It is set only in a scrape, and only for a sharded queue."""
 
     @property
     def messages(self) -> int:

@@ -5,8 +5,8 @@
     bucket    0    1    2    3    4    5    6    7    8      9      10     11     12 …    79
     from      0    4    8    12   16   20   24   28   32     40     48     56     64 …    7.5 s      µs (times 1.024)
 
-Each doubling of the time is divided into four buckets. The counts since the last look become two values of the queue's
-chart, and are then reset.
+Each doubling of the time is divided into four buckets. Each call of `look` turns the counts into a median and a 99th
+percentile for the queue's chart, and resets them.
 """
 
 from __future__ import annotations
@@ -30,11 +30,12 @@ class Histogram:
         self._bounds = [round(bound * unit) for bound in bounds]
         self.unit = unit
         self.counts = [0] * (len(bounds) + 1)
-        """Per bucket, not cumulated; the last one counts everything above the bounds."""
+        """The number of values in each bucket, not cumulated. The last bucket counts everything above the bounds."""
         self.total = 0
 
     @classmethod
     def of(cls, metric: Metric, unit: int = _NS) -> Histogram:
+        """Returns an empty histogram with the metric's buckets."""
         return cls(metric.bounds, unit)
 
     def observe(self, value: int, count: int = 1) -> None:
@@ -116,9 +117,9 @@ class CallTimes:
         self._counts[bisect_right(_BOUNDS_NS, took_ns)] += 1
 
     def look(self) -> tuple[float, float]:
-        """Resets the counts, and returns the milliseconds within which half of the calls since the last look were done,
-        and 99 % of them: upper bounds of buckets, at most a quarter too high (plus 4 µs); 7.5 s for anything above.
-        Zeros when there were no calls."""
+        """Returns the median and the 99th percentile, in ms, of the calls since the last look, and resets the counts.
+        Both are upper bounds of buckets, at most a quarter too high (plus 4 µs), and at most 7.5 s. Both are 0 if there
+        were no calls."""
         total = sum(self._counts)
         if not total:
             return 0.0, 0.0

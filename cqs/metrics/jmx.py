@@ -1,10 +1,10 @@
-"""The metrics as JMX-style beans, under the names in the CQS paper and in its implementation.
+"""Presents the metrics as JMX-style beans, for `/jmx`. The names are those of the CQS paper and its implementation.
 
     cqs:type=Queue,name=orders                          account 000000000000
     cqs:type=Queue,name=orders,account=111122223333     any other
     cqs:type=Node
 
-Windows are ten minutes long.
+Figures of recent traffic cover the last ten minutes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ Value = float | int | str
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the data for a bean: ten minutes of its ring, current depths, waiting receives."""
+    """Holds the data for a bean: the traffic of the last ten minutes, the current message counts, and the number of
+    waiting receives."""
 
     recent: Mapping[str, float]
     counts: Counts
@@ -125,7 +126,7 @@ def queue_bean(name: QueueName, facts: Facts, buckets: Buckets) -> Bean:
 
 
 def node_bean(share: Share, facts: Facts) -> Bean:
-    """Builds the node's bean. `share` combines all its workers."""
+    """Builds the node's bean. `share` holds the combined figures of all its worker processes."""
     attributes: dict[str, Value | Mapping[str, int]] = {one.name: one.read(facts) for one in NODE_ATTRIBUTES}
     attributes["CallStats"] = share.calls
     attributes["CallFailureStats"] = share.failed

@@ -1,4 +1,4 @@
-"""Everything that this process counts and measures, in one object that lives in the engine.
+"""Gathers everything that this process counts and measures in one object.
 
     MetricsListener ─► queues ──┐
     Dispatcher ──────► calls    ├──► /metrics, /jmx      (cqs.metrics.collector, cqs.api)
@@ -52,8 +52,8 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
 
 class NodeMetrics:
     """Holds all counters, histograms and gauges of this process. Belongs to the event loop; a scrape's thread may read.
-    `is_leader`: whether this node exports what all nodes share; in one of several data centres, all but the depths of
-    queues."""
+    `is_leader` tells whether this node exports the metrics that all nodes share. With several data centres, it does not
+    decide who exports the message counts of queues."""
 
     def __init__(
         self,
@@ -68,13 +68,15 @@ class NodeMetrics:
         self.started_ms = started_ms
         self.is_leader = is_leader
         self.store_report: Callable[[], StoreReport] = StoreReport
-        """Where the data is, as far as known; called in the loop, queries nobody."""
+        """Describes the store's hosts, files or servers, as far as known. It is called in the loop, and queries
+        nobody."""
         self.list_troubles: Callable[[], Sequence[str]] = tuple
-        """What /ready lists; called in the loop."""
+        """Returns the problems that /ready lists. It is called in the loop."""
         self.list_public_troubles: Callable[[], Sequence[str]] = tuple
-        """The same, for strangers."""
+        """Returns the same problems in words that any caller may see."""
         self.unserved = UnservedQueues()
         self.kept_copies: Mapping[TopicName, int] = {}
+        """By topic, how many copies of published messages were refused and wait to be sent again."""
         self.rankings: dict[int, Ranking] = {}
         """The largest tenants, by the uid of their pool."""
         self.queues = QueueTable(places, patterns)
@@ -92,6 +94,7 @@ class NodeMetrics:
         self.fill_duration = Histogram.of(FILL_SECONDS)
         self.due_lag = Histogram.of(DUE_LAG)
         self.ring = Ring(NODE_SUMS, NODE_PEAKS)
+        """The node's history for charts, in ring buffers."""
         self._watched: dict[Metric, Callable[[], float]] = {}
 
     def watch(self, metric: Metric, read: Callable[[], float]) -> None:
@@ -130,8 +133,8 @@ def compute_mean_s(recent: Mapping[str, float], total_ms: str, count: str) -> fl
 
 
 def ring_of(stats: QueueStats, messages: int) -> Ring | None:
-    """Returns the queue's ring, created at its first traffic or when it is first seen with messages (dead letters, or
-    messages found after a restart); None for a queue that never had any."""
+    """Returns the ring buffers of the queue's charts, created at its first traffic or when it is first seen with
+    messages (dead letters, or messages found after a restart); None for a queue that never had any."""
     if stats.ring is None and (messages or any(getattr(stats, field) for field in QUEUE_SUMS)):
         stats.ring = Ring(QUEUE_SUMS, QUEUE_PEAKS)
     return stats.ring

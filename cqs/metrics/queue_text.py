@@ -1,5 +1,5 @@
-"""Writes the series of queues and topics in the exposition format, several times as fast as the library: there are some
-30,000, and the event loop waits for the same GIL.
+"""Writes the series of queues and topics as Prometheus text, several times as fast as the library prometheus_client.
+There are some 30,000 series, and the event loop waits for the GIL while they are written.
 
 Everything is simple: queue names need no escaping, a queue's labels are formatted once per scrape, and the values are
 mostly small integers. `tests/protocol/test_metrics_text.py` parses the text with the library, has the library write it
@@ -24,6 +24,7 @@ _PLAIN_MAX = 1_000_000
 _STANDARD_ONLY, _FIFO_ONLY = frozenset({d.QUEUE_NOISY}), frozenset({d.QUEUE_GROUPS, d.QUEUE_COUNTERS["deduplicated"]})
 _POOL_ONLY = frozenset({d.POOL_TENANTS, d.POOL_ZONES, d.POOL_PAUSED})
 _LES = {one.name: (*map(str, one.bounds), "+Inf") for one in (d.MESSAGE_SIZE, d.MESSAGE_WAIT, d.MESSAGE_PROCESSING)}
+"""The values of the label `le`, by histogram."""
 
 
 def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[str]:

@@ -1,4 +1,5 @@
-"""Counters by queue: which queues have series of their own, and where the others are counted.
+"""Keeps the counters of queues. To bound the number of series, only so many queues get a place, which means counters of
+their own. All others are counted together as `_other`.
 
     first event, or first seen with messages, or room for all ──► own place, if one is free ──► kept
                                                               └──► `_other`
@@ -21,7 +22,8 @@ from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue, QueueName
 
 SIZE_SLOTS = 22
-"""Messages by the bit length of (size - 1): slot 10 holds those of 513 to 1,024 bytes."""
+"""The number of slots in which message sizes are counted, by the bit length of (size - 1). Slot 10 holds the messages
+of 513 to 1,024 bytes."""
 
 
 class QueueStats:
@@ -41,7 +43,7 @@ class QueueStats:
         self.gone_ms = 0
         """When the queue was found to be deleted; 0 = it exists."""
         self.ring: Ring | None = None
-        """Created when the queue has traffic or messages."""
+        """The queue's history for charts. It is created when the queue has traffic or messages."""
         self.sent = self.received = self.deleted = self.empty_receives = self.deduplicated = self.redelivered = 0
         self.from_store = self.bodies_from_store = self.given_back = self.hidden = self.revealed = 0
         self.expired = self.dead_lettered = self.redriven = self.arrived = self.purges = 0
@@ -51,7 +53,7 @@ class QueueStats:
         self.size_total = 0
         self.send_times, self.receive_times, self.delete_times = CallTimes(), CallTimes(), CallTimes()
         """Durations of successful calls, a batch being one call: from when the queue is resolved to when the answer is
-        known. Receives: only those that found messages, from the look that did, so without the wait before it."""
+        known. A receive counts only if it found messages, and without the wait of its long poll."""
 
     @property
     def first_receives(self) -> int:
@@ -79,7 +81,8 @@ class QueueStats:
         self.size_total += other.size_total
 
     def look_at_times(self) -> list[float]:
-        """Returns the durations of the calls since the last look, in the order of `timeseries.QUEUE_TIMES`."""
+        """Returns the median and the 99th percentile (ms) of sends, receives and deletes since the last call, in that
+        order."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
     def count_sizes(self, sizes: Sequence[int]) -> None:
@@ -106,7 +109,7 @@ class QueueTable:
         self._plain = 0
         self._by_name: dict[QueueName, QueueStats] = {}
         self.by_uid: dict[int, QueueStats] = {}
-        """The fast path for every event; for a uid that is missing here, call `meet`."""
+        """The counters by queue uid, as the fast path for every event. For a uid that is missing here, call `meet`."""
         self.other = QueueStats("", OTHER)
         self._retired = QueueStats("", "")
         self._now_ms = self._first_gone_ms = 0
@@ -115,7 +118,7 @@ class QueueTable:
         return len(self._by_name)
 
     def __iter__(self) -> Iterator[QueueStats]:
-        """Yields the admitted queues."""
+        """Yields the counters of the queues that have a place."""
         return iter(list(self._by_name.values()))
 
     def get(self, name: QueueName) -> QueueStats | None:
@@ -123,7 +126,8 @@ class QueueTable:
         return self._by_name.get(name)
 
     def meet(self, queue: Queue) -> QueueStats:
-        """Returns the counters for the queue's events from now on."""
+        """Returns the counters for the queue's events from now on: its own if it has or gets a place, otherwise
+        `other`."""
         stats = self.by_uid.get(queue.uid)
         if stats is None:
             stats = self.by_uid[queue.uid] = self._by_name.get(queue.key) or self._admit(queue) or self.other
@@ -158,8 +162,8 @@ class QueueTable:
         return stats
 
     def _retire(self, *, is_wanted: bool) -> bool:
-        """Frees the place of the queue that has been gone longest: of any queue if the new one is wanted, otherwise
-        only of one that is not wanted either."""
+        """Frees the place of the queue that has been gone longest, and returns whether it did. `is_wanted` says that
+        the new queue matches a name pattern. Only then may it take the place of a queue that matched one."""
         if self._now_ms - self._first_gone_ms < GONE_KEPT_MS:
             return False
         gone = [

@@ -9,7 +9,7 @@ from cqs.metrics.jmx import COMPOSITES, HISTOGRAMS, NODE_ATTRIBUTES, QUEUE_ATTRI
 
 
 def as_markdown() -> str:
-    """The whole page."""
+    """Returns the whole page."""
     parts = [_HEAD]
     for title, text, is_part in _PARTS:
         parts += [f"\n## {title}\n\n{text}\n\n| metric | meaning |\n|---|---|\n", *map(_row, filter(is_part, ALL))]
@@ -24,7 +24,7 @@ def as_markdown() -> str:
 
 
 def as_text() -> str:
-    """Name, type and meaning, one per line."""
+    """Returns a line for each metric, with its name, type and meaning."""
     width = max(len(metric.name) for metric in ALL)
     return "".join(f"{metric.name:{width}}  {metric.kind.value:9}  {metric.documentation}\n" for metric in ALL)
 

@@ -1,4 +1,5 @@
-"""What a scrape reads in the event loop, before `cqs.metrics.collector` formats it in a thread."""
+"""The values that a `/metrics` scrape reads in the event loop, before `cqs.metrics.collector` formats them in a
+thread."""
 
 from __future__ import annotations
 
@@ -17,8 +18,10 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
 
     now_ms: int
     depths: list[Depth] | None
-    """Of the admitted queues, and the rest as one named `_other`; None = another node exports them."""
+    """The message counts of each queue that has series of its own, and of the rest as one named `_other`. It is None if
+    another node exports them."""
     watched: dict[d.Metric, float]
+    """The current values of the metrics without labels that are read rather than counted."""
     gauges: Mapping[d.Metric, Mapping[tuple[str, ...], float]] = {}
-    """Those with labels: their series by the labels' values."""
+    """The gauges with labels. Each maps the labels' values to a number."""
     topics: Sequence[tuple[TopicName, TopicStats]] = ()

@@ -1,4 +1,7 @@
-"""Turns the largest tenants of pools, as `cqs.node.largest_tenants` last counted them, into series."""
+"""Builds the gauges of each pool's largest tenants, as `cqs.node.largest_tenants` last counted them.
+
+A pool is a queue whose tenants take turns, and a tenant is a message group id up to the first `/`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,8 @@ class Ranking(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def build_gauges(depths: Iterable[Depth], rankings: Mapping[int, Ranking], now_ms: int) -> dict[d.Metric, Series]:
-    """Returns the series of the pools among `depths`. One without a recent ranking has no tenants and is incomplete."""
+    """Returns the series of the pools among `depths`. A pool without a recent ranking has no tenants and is
+    incomplete."""
     gauges: dict[d.Metric, Series] = {d.TENANT_VISIBLE: {}, d.TENANT_OLDEST: {}, d.POOL_RANKED: {}}
     for depth in depths:
         if not depth.is_pool:

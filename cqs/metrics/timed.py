@@ -1,7 +1,7 @@
 """Times every call of the cache's and the store's contract, for the histograms by layer.
 
-A proxy with the same contract that forwards its calls to the inner object and times them (about half a microsecond
-each). Calls that do not wait (`lease_soon`), stream (`scan`) or are properties (`rows`) are forwarded untimed.
+A proxy with the same contract forwards its calls to the inner object and times them (about half a microsecond each).
+Calls that do not wait (`lease_soon`), stream (`scan`) or are properties (`rows`) are forwarded untimed.
 """
 
 from __future__ import annotations
@@ -38,9 +38,8 @@ class LayerTimes:
 
 
 def wrapped(inner: T, contract: type, around: Callable[[str, _Call], _Call]) -> T:
-    """Returns a proxy of `inner`, with each call of the contract that waits wrapped; `around` gets the call's name and
-    the call. Its other public members are forwarded by properties: a `__getattr__` would slow down the look-up of the
-    calls, too."""
+    """Returns a proxy of `inner`, in which each async method of the contract is replaced by `around(name, method)`. The
+    other public members are forwarded by properties: a `__getattr__` would slow down the look-up of the calls, too."""
     calls: dict[str, object] = {}
     for name in dir(contract):
         declared = inspect.getattr_static(contract, name)

@@ -19,7 +19,7 @@ SAMPLE_S = 5
 RESOLUTIONS = ((SAMPLE_S, 120), (60, 360), (1_800, 336))
 """Length of a period in seconds, and how many are kept."""
 RANGES = {"5m": 300, "10m": 600, "1h": 3_600, "6h": 21_600, "1d": 86_400, "7d": 604_800}
-"""Seconds, by the names shown to users."""
+"""The lengths of the charts in seconds, by the names shown to users."""
 
 QUEUE_SUMS = (
     "sent", "received", "deleted", "empty_receives", "from_store", "dead_lettered", "first_receives", "waited_ms",
@@ -30,8 +30,8 @@ DEPTHS = ("visible", "in_flight", "delayed", "oldest_s")
 QUEUE_TIMES = (
     "send_half_ms", "send_most_ms", "receive_half_ms", "receive_most_ms", "delete_half_ms", "delete_most_ms",
 )  # fmt: skip
-"""Time within which half, and 99 %, of the calls of the last SAMPLE_S were done; 0 = there were none. A longer period
-has the maximum."""
+"""The fields for the median (`half`) and the 99th percentile (`most`) of the calls of the last SAMPLE_S. They are 0
+without calls. A longer period has the maximum."""
 QUEUE_PEAKS = (*DEPTHS, *QUEUE_TIMES, "longest_wait_s", "longest_processing_s")
 NODE_PEAKS = (*DEPTHS, "waiting", "send_half_ms", "send_most_ms", "cache_most_ms", "store_most_ms")
 

@@ -1,7 +1,8 @@
-"""Counters by topic. As with queues, a limited number have series of their own, and the others count as `_other`.
+"""Keeps the counters of topics. A limited number of topics get a place, which means series of their own. The others are
+counted together as `_other`.
 
-A node is not told when a topic is deleted. So when no place is free, a topic takes that of the one that has gone
-longest without a publish, if that is IDLE_KEPT_MS or more; the series of that one end there.
+A node is not told when a topic is deleted. So when no place is free, a new topic replaces the topic that has gone
+longest without a publish, if that is IDLE_KEPT_MS or more. The replaced topic's series end there.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ IDLE_KEPT_MS = 3_600_000
 
 @dataclass(slots=True)
 class TopicStats:
-    """Holds the counters of one topic, or of all that have none of their own. A duplicate counts only as that."""
+    """Holds the counters of one topic, or of all that have none of their own. A duplicate publish counts only as
+    `deduplicated`."""
 
     published: int = 0
     deduplicated: int = 0
@@ -34,10 +36,10 @@ class TopicTable:
     def __init__(self, places: int = PLACES) -> None:
         self._places = places
         self._by_name: OrderedDict[TopicName, TopicStats] = OrderedDict()
-        """The least recently used first."""
+        """The counters of the topics that have a place, the least recently used first."""
         self._other = TopicStats()
         self.now_ms = 0
-        """Set by whoever samples the node's statistics."""
+        """The current time, as set by whoever samples the node's statistics."""
 
     def get(self, name: TopicName) -> TopicStats | None:
         """Returns the topic's counts; None when they may be among those of `_other`."""
@@ -47,6 +49,7 @@ class TopicTable:
         return [*self._by_name.items(), (TopicName("", OTHER), self._other)]
 
     def count(self, name: TopicName, published: Sequence[Published]) -> None:
+        """Counts published messages, and the outcome of each copy that went to a subscription."""
         stats = self._meet(name)
         for one in published:
             if one.is_duplicate:

@@ -1,4 +1,5 @@
-"""The queues whose receives get nothing from this node. `cqs.node.stalls` finds out for which of them that is wrong."""
+"""Tracks the queues whose receives get nothing from this node. `cqs.node.stalls` checks them in the store: a queue that
+holds a deliverable message all the same is stalled."""
 
 from __future__ import annotations
 
@@ -9,8 +10,8 @@ from cqs.queue import Queue, QueueName
 
 
 class Waiting(NamedTuple):
-    """Identifies a deliverable message. It is another one once somebody has received it, but not after a receive that
-    failed."""
+    """Identifies a deliverable message in its present state. The value changes when somebody receives the message, but
+    not after a receive that failed."""
 
     shard: int
     address: int
@@ -47,7 +48,7 @@ class Unserved:
     withheld: set[int] = field(default_factory=set)
     """Addresses that only look deliverable: the messages are damaged, or do not count as sent."""
     progress: dict[int, Progress] = field(default_factory=dict)
-    """By storage id, for shards that are too deep for one check."""
+    """How far the checks have read each shard that is too deep for one check, by the shard's storage id."""
 
 
 class UnservedQueues:

@@ -1,4 +1,4 @@
-"""What one worker of a server contributes to the figures of its node, and how the shares of several are combined.
+"""Combines the metrics of a server's worker processes. A share is one worker's part of the node's figures.
 
 Message counts add up; peaks of a shared queue are the same for all workers, so the largest is used. The counts of a
 replaced worker are lost here (`/metrics` keeps them apart, by its label `worker`).
@@ -25,8 +25,8 @@ Buckets = list[list[int]]
 
 
 class Share(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one worker's contribution to its node's figures. `node` and `queues` are the last ten minutes
-    (`Ring.recent`), the latter by account and name; `waiting` is by account and name, too; calls are counted since the
+    """Holds one worker's contribution to its node's figures. `node` and `queues` hold the traffic of the last ten
+    minutes, and `waiting` counts waiting receives. Queues are keyed by account and name. Calls are counted since the
     worker's start."""
 
     node: Recent
