@@ -2,4 +2,4 @@
 folder (docs/design/architecture.md).
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
