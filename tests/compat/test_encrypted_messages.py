@@ -20,7 +20,7 @@ def release(tmp_path_factory):
     return export("a26f77d3", tmp_path_factory.mktemp("release"))
 
 
-@pytest.mark.parametrize("name", ["format-6", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("name", ["format-6", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_recorded_messages_and_their_deduplication_are_read(name, tmp_path):
     expected = copy_sample(SAMPLES / name, tmp_path)
 

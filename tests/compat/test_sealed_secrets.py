@@ -60,7 +60,7 @@ def check_rotation(directory, settings, receiver, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["sealed-5", "sealed-e94bc4af", "sealed-824d1d6e"])
+@pytest.mark.parametrize("name", ["sealed-5", "sealed-e94bc4af", "sealed-824d1d6e", "sealed-714d6e9b"])
 def test_stored_secrets_are_used(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
     assert not find_secrets(read_file(tmp_path))

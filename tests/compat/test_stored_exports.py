@@ -26,7 +26,7 @@ def summarize(export):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_export_has_its_pools_shards_topics_and_jobs(release, tmp_path):
     export = (EXPORTS / f"{release}.jsonl").read_text()
     messages = [line["Message"] for line in map(json.loads, export.splitlines()) if "Message" in line]

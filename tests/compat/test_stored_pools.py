@@ -12,7 +12,7 @@ from tests.compat.topic_sample import check_new_topic
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-2", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("name", ["format-2", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_pool_has_its_limits_keys_leases_and_order(name, tmp_path):
     expected = copy_sample(POOLS / name, tmp_path)
 
@@ -38,7 +38,9 @@ def test_release_without_pools_refuses_a_data_directory_that_has_one(tmp_path_fa
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["job-ids-1", "job-ids-a26f77d3", "job-ids-e94bc4af", "job-ids-824d1d6e"])
+@pytest.mark.parametrize(
+    "name", ["job-ids-1", "job-ids-a26f77d3", "job-ids-e94bc4af", "job-ids-824d1d6e", "job-ids-714d6e9b"]
+)
 def test_stored_jobs_keep_the_ids_in_their_attributes(name, tmp_path):
     expected = copy_sample(POOLS / name, tmp_path)
 

@@ -22,7 +22,7 @@ from tests.postgres_server import run_postgres
 from tests.receiver import Receiver
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
-NAMES = ["schema-1", "a26f77d3", "e94bc4af", "824d1d6e"]
+NAMES = ["schema-1", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"]
 
 
 @pytest.fixture(scope="module")

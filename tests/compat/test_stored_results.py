@@ -10,7 +10,7 @@ from tests.compat.result_sample import RESULTS, build_app, read_results
 from tests.compat.test_stored_data import restrict
 
 
-@pytest.mark.parametrize("release", ["a26f77d3", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("release", ["a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_results_have_their_status_value_errors_and_times(release, tmp_path):
     expected = json.loads((RESULTS / release / "expected.json").read_bytes())
     with closing(sqlite3.connect(tmp_path / "app.db")) as db:

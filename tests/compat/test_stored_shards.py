@@ -11,7 +11,7 @@ from tests.compat.topic_sample import check_new_topic
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-3", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("name", ["format-3", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_shards_have_their_messages_handles_groups_and_deduplication(name, tmp_path):
     expected = copy_sample(SHARDS / name, tmp_path)
 

@@ -28,7 +28,7 @@ BEFORE_TOPICS = "cc1f58de"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-1", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e"])
+@pytest.mark.parametrize("name", ["format-1", "b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])
 def test_topics_have_their_subscriptions_filters_deduplication_and_signing_key(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
 
@@ -70,7 +70,9 @@ def test_keyspace_without_the_table_serves_queues_and_gains_topics_without_a_res
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["kept-1", "kept-f086ad4", "kept-a26f77d3", "kept-e94bc4af", "kept-824d1d6e"])
+@pytest.mark.parametrize(
+    "name", ["kept-1", "kept-f086ad4", "kept-a26f77d3", "kept-e94bc4af", "kept-824d1d6e", "kept-714d6e9b"]
+)
 def test_stored_kept_copies_are_sent_again(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
 
@@ -103,7 +105,15 @@ def test_copies_are_kept_without_redis_and_beside_a_node_that_knows_nothing_of_t
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "name", ["webhooks-1", "webhooks-f086ad4", "webhooks-a26f77d3", "webhooks-e94bc4af", "webhooks-824d1d6e"]
+    "name",
+    [
+        "webhooks-1",
+        "webhooks-f086ad4",
+        "webhooks-a26f77d3",
+        "webhooks-e94bc4af",
+        "webhooks-824d1d6e",
+        "webhooks-714d6e9b",
+    ],
 )
 def test_stored_webhooks_get_the_copies_that_waited(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
@@ -137,7 +147,9 @@ def test_a_node_that_knows_no_webhooks_prevents_them_and_never_drops_their_copie
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["cancelled-1", "cancelled-a26f77d3", "cancelled-e94bc4af", "cancelled-824d1d6e"])
+@pytest.mark.parametrize(
+    "name", ["cancelled-1", "cancelled-a26f77d3", "cancelled-e94bc4af", "cancelled-824d1d6e", "cancelled-714d6e9b"]
+)
 def test_stored_cancelled_webhook_gets_nothing_until_its_token_restores_it(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
     now_ms = expected["stopped_ms"] + 1_000
