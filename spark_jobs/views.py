@@ -56,8 +56,8 @@ class Views:
 
     @property
     def leading(self) -> str:
-        """Returns the view whose figures stand beside the verdict: the journal, which can settle the clients' doubts,
-        unless they contradict it or they alone saw a violation."""
+        """Returns the name of the view whose figures the report shows. That is the journal, unless the clients
+        contradict it or they alone saw a violation."""
         if self.journal is None or self.differences.reasons:
             return CLIENTS
         violated = (name for name, view in self.by_name.items() if view.verdict.state is State.VIOLATED)
@@ -65,12 +65,12 @@ class Views:
 
     @property
     def statement(self) -> Statement | None:
-        """Returns the journal's statement, or None if the clients' view leads."""
+        """Returns the journal's one-line answer and its counts, or None if the clients' view leads."""
         return self.by_name[self.leading].statement
 
     @property
     def verdict(self) -> Verdict:
-        """Returns the leading view's verdict with the reasons of both views. It is violated if they differ."""
+        """Returns the leading view's verdict with the reasons of both views. Views that differ are a violation."""
         leading = self.by_name[self.leading].verdict
         reasons = [f"{name}: {reason}" for name, view in self.by_name.items() for reason in view.verdict.reasons]
         differ = [f"the views differ: {reason}" for reason in self.differences.reasons]

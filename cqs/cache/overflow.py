@@ -1,4 +1,4 @@
-"""Describes the part of a deep shard that is not in the cache.
+"""Describes the messages that do not fit into the cache when a shard, one part of a queue, has a long backlog.
 
 The cache holds only the shard's first messages, its window. The others, the overflow, are only in the store. Positions
 are addresses, the time-ordered ids of messages.
@@ -23,7 +23,7 @@ LOW_WATER = 1_000
 TOP_UP_LEASE_MS = 3_000
 """After its last page, a top-up keeps others from beginning for so long."""
 PENDING_MAX = 1_000
-"""How many skipped puts a shard keeps for the end of a top-up."""
+"""How many messages a shard remembers that were sent during a top-up and not admitted to the window."""
 CAPACITY_MIN = 50
 """A shard's capacity on a server that is almost full."""
 

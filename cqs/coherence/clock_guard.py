@@ -1,7 +1,7 @@
-"""Notices when the wall clock of a standalone node, one outside a cluster, is set. Such a node has no peers' clocks, so
+"""Notices when the wall clock of a standalone node, one outside a cluster, jumps. Such a node has no peers' clocks, so
 it compares its own with these:
 
-    while it runs      the monotonic clock: the wall clock gains or loses more than JUMP_MS on it at once
+    while it runs      the monotonic clock: the difference between the two suddenly changes by over JUMP_MS
     between two runs   the time that was last stored, on whichever machine: it is over GAP_MS ago, or in the future
 
 A machine that slept, or a server that was stopped for long, looks like a clock that jumped ahead. So the jump is
@@ -30,6 +30,7 @@ class ClockGuard:
     """Detects steps of the wall clock, and says how far it may be ahead. It notices no step before `start`."""
 
     def __init__(self, clock: Clock, store: Store, second: Clock | None = None) -> None:
+        """`second` is the machine's own clock, if `clock` is that of a pair's database."""
         self._clock, self._store, self._second = clock, store, second
         self._offset_ms: int | None = None
         """The wall clock minus the monotonic clock, at the last check."""

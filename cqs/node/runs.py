@@ -8,11 +8,11 @@ on each server enters its run before it serves, and copies all entries into its 
 
                   a dead server's run is ended by          a server of an older version is known by
     one server    the next start                           its journal's directory alone
-    a pair        the next term                            the number of its term, which is left out
-    a cluster     a node that misses its heartbeats        its heartbeats
+    a pair        the next term                            a gap in the numbers of the recorded terms
+    a cluster     a node that no longer sees it            its heartbeats
 
 A node that was only paused or cut off is taken for dead too. Whoever first sees its heartbeat again records its run as
-not ended. A record that can't be written keeps no server from serving: it tries again.
+not ended. A server that can't write the record serves all the same, and tries again later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds the reads and conditional writes of the table `claims`.
+"""Builds the reads and conditional writes of the table `claims`, and plans one batch for several callers.
 
 A claim reserves a deduplication id for one FIFO message during the deduplication window, and has its sequence number.
 The columns `at` and `tail` hold that message's address, its id. A queue's claims share one partition, so one batch can
@@ -27,7 +27,8 @@ from cqs.store.interface import Claim, Wanted
 TTL_MARGIN_MS = 300_000
 """How much longer a row is kept than its window, to allow for clock skew."""
 TTL_MS_MIN = 600_000
-"""The shortest TTL of a row. It is also that of a notice, a row that announces a takeover and has no window."""
+"""The shortest TTL of a row. A notice, the row by which a node announces that it will take over another node's
+claim, has just this TTL."""
 
 Id = tuple[str, str]
 """Identifies a claim within its queue by scope ("" or a message group) and deduplication id."""
@@ -60,9 +61,10 @@ def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Wr
 
 
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
-    """Returns the write that inserts the claim, or replaces the claim `one.old`. A replacement must outlive the row's
-    key, which has the TTL of its INSERT, and 0.5.0 made that TTL_MS_MIN longer than the window. A key without cells
-    refuses all claims."""
+    """Returns the write that inserts the claim, or replaces the claim `one.old`.
+
+    Cassandra keeps a row's key for the TTL of its INSERT, which in rows of 0.5.0 is the window plus TTL_MS_MIN. A
+    replacement lasts at least as long, since a key that has outlived its cells would refuse all claims."""
     request = one.request
     address = (ids.key_of(request.address), ids.tail_of(request.address))
     key = (queue.shard_uid, queue.generation, request.scope, request.dedup_id)
@@ -140,6 +142,8 @@ class Plan:
         now_ms: int,
         last: int | None,
     ) -> None:
+        """`taken` has the stored claims that still hold, and `old` those that may be replaced. `confirmed` has the
+        addresses of messages that are known to be stored, and `last` is the queue's last sequence number."""
         self.writes: list[Write] = []
         self.takes: dict[Id, Take] = {}
         self.answers: dict[int, list[Claim]] = {}
@@ -152,8 +156,8 @@ class Plan:
         self._now_ms = now_ms
 
     def add(self, call: Call) -> None:
-        """Adds a call's claims to the batch. Skips a call that wants an id that another call of the batch takes, or
-        took in an attempt without an answer. That message is not stored yet, and may never be."""
+        """Adds a call's claims to the batch. Leaves the call out if another call claims one of its ids in this batch,
+        or did in a write whose outcome was unknown: the other call's message is not stored yet, and may never be."""
         own = {request.address for request in call.wanted}
         for request in call.wanted:
             key = (request.scope, request.dedup_id)
