@@ -101,6 +101,17 @@ func (l *ledger) receive(body []byte, place uint64) (sentAt int64, err error) {
 	return int64(at), nil
 }
 
+// countUnreceived counts the acknowledged messages that nobody received. It compares them one by one, since a message
+// whose send failed may arrive too, and would hide a lost one in a difference of the counts.
+func (l *ledger) countUnreceived() (count uint64) {
+	for place := range l.sent * l.copies {
+		if l.acked.has(place/l.copies) && !l.received.has(place) {
+			count++
+		}
+	}
+	return count
+}
+
 // isDue reports whether this message's MD5 is to be checked.
 func (l *ledger) isDue() bool {
 	l.looked++
@@ -127,6 +138,10 @@ func appendHex(dst []byte, value uint64, digits int) []byte {
 
 // bitset grows as needed.
 type bitset []uint64
+
+func (b bitset) has(number uint64) bool {
+	return number/64 < uint64(len(b)) && b[number/64]>>(number%64)&1 == 1
+}
 
 // add reports whether the number was new.
 func (b *bitset) add(number uint64) bool {

@@ -7,6 +7,7 @@
 //	mixed     each client sends messages, receives as many, deletes them
 //	rate      -clients send -rate messages per second (open loop); -receivers receive and delete
 //	fill      sends -backlog messages as fast as possible; use with -keep
+//	endure    sends -messages through failures, with -backlog of them waiting; prints an event for each percent
 //	idle      only the -pollers
 //
 // With -publish, a send is an SNS Publish of one message, and each queue of -listeners owes a copy of it.
@@ -33,7 +34,7 @@ type options struct {
 	verify, visibility, setupClients        int
 	shards                                  int
 	otherPorts                              []int
-	backlog                                 uint64
+	backlog, messages                       uint64
 	rate                                    float64
 	duration, warmUp, drain, timeout        time.Duration
 	processing, pause                       time.Duration
@@ -54,7 +55,7 @@ func parseOptions(arguments []string) (*options, map[string]string, error) {
 	})
 	f.IntVar(&o.shards, "shards", 0, "CQS: queues have this many shards, and each client is a producer of its own")
 	f.StringVar(&o.protocol, "protocol", "json", "json or query")
-	f.StringVar(&o.mode, "mode", "mixed", "send, receive, mixed, rate, fill or idle")
+	f.StringVar(&o.mode, "mode", "mixed", "send, receive, mixed, rate, fill, endure or idle")
 	f.StringVar(&o.prefix, "prefix", "bench", "queue names begin with this")
 	f.StringVar(&o.publish, "publish", "", "the parameters of a Publish as a form, with {} for the body")
 	f.StringVar(&o.listeners, "listeners", "", "with -publish: the URLs of the subscribed queues, with commas")
@@ -71,6 +72,7 @@ func parseOptions(arguments []string) (*options, map[string]string, error) {
 	f.IntVar(&o.visibility, "visibility", 120, "VisibilityTimeout of the queues, seconds")
 	f.IntVar(&o.setupClients, "setup-clients", 8, "connections that create and fill queues")
 	f.Uint64Var(&o.backlog, "backlog", 0, "messages sent to the queues beforehand")
+	f.Uint64Var(&o.messages, "messages", 0, "endure: send until this many messages are acknowledged")
 	f.Float64Var(&o.rate, "rate", 2000, "rate: messages per second")
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "length of the window")
 	f.DurationVar(&o.warmUp, "warmup", 2*time.Second, "load before the window")
@@ -112,11 +114,16 @@ func (o *options) check() error {
 		return errors.New("-publish needs a {}, the mode send or rate, and no -sign")
 	case o.mode == "rate" && o.rate <= 0:
 		return errors.New("-rate is more than 0")
-	case (o.mode == "fill" || o.mode == "receive") && o.backlog == 0:
+	case (o.mode == "endure") != (o.messages > 0):
+		return errors.New("the mode endure and -messages go together")
+	case (o.mode == "fill" || o.mode == "endure" || o.mode == "receive") && o.backlog == 0:
 		return errors.New("this mode needs a -backlog")
 	}
 	return nil
 }
+
+// isTimed reports whether the window lasts for -duration, rather than for a number of messages.
+func (o *options) isTimed() bool { return o.mode != "fill" && o.mode != "endure" }
 
 func main() {
 	runtime.GOMAXPROCS(2)

@@ -20,7 +20,7 @@ func (s *session) measure() error {
 		clients = append(clients, &client{behaviour: idle, isBackground: true})
 	}
 	s.reactor.tally = newTally()
-	if s.mode == "fill" {
+	if !s.isTimed() {
 		s.openWindow()
 		err = s.reactor.run(clients)
 	} else {
@@ -35,7 +35,7 @@ func (s *session) openWindow() {
 	s.isOpen, s.openedAt = true, clock()
 	s.events.Encode(windowEvent{"window_start"})
 	s.reactor.tally = newTally()
-	if s.mode != "fill" {
+	if s.isTimed() {
 		s.reactor.later(s.openedAt+int64(s.duration), s.closeWindow)
 		s.giveUpAt = s.openedAt + int64(s.duration+s.drain)
 	}
@@ -76,6 +76,12 @@ func (s *session) workers() ([]*client, error) {
 		return append(senders, receivers...), nil
 	case "fill":
 		return s.fillers(), nil
+	case "endure":
+		shared := &endurance{session: s, activeAt: clock()}
+		return s.team(s.clients, func(queues ring) behaviour {
+			queues.stride = 1
+			return &endurer{endurance: shared, targets: queues, sources: queues}
+		}), nil
 	case "idle":
 		return nil, nil
 	}

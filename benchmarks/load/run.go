@@ -34,7 +34,7 @@ func run(o *options, set map[string]string, events *json.Encoder) error {
 	} else if err := s.createQueues(); err != nil {
 		return err
 	}
-	if o.mode != "fill" {
+	if o.isTimed() {
 		if err := s.fill(); err != nil {
 			return err
 		}

@@ -69,6 +69,8 @@ type Result struct {
 	BytesIn          uint64                `json:"bytes_in"`
 	BytesOut         uint64                `json:"bytes_out"`
 	MD5Checked       uint64                `json:"md5_checked"`
+	Sent             uint64                `json:"sent"`
+	Unreceived       uint64                `json:"unreceived"`
 	Acked            uint64                `json:"acknowledged"`
 	Received         uint64                `json:"received"`
 	Drained          uint64                `json:"drained"`
@@ -83,7 +85,7 @@ func summarize(mode string, t *tally, l *ledger, seconds float64) Result {
 	r := Result{Event: "result", Mode: mode, Seconds: seconds, Calls: map[string]CallResult{},
 		EmptyReceives: t.emptyReceives, Errors: t.errors, ErrorTexts: t.errorTexts, Reconnects: t.reconnects,
 		BytesIn: t.bytesIn, BytesOut: t.bytesOut, MD5Checked: l.md5Checked, Acked: l.ackedCount,
-		Received: l.receivedCount, Drained: l.drainedCount,
+		Received: l.receivedCount, Drained: l.drainedCount, Sent: l.sent, Unreceived: l.countUnreceived(),
 		Duplicates: l.duplicates, Waiting: int64(l.ackedCount) - int64(l.receivedCount)}
 	for k, name := range kindNames {
 		h := &t.latency[k]
