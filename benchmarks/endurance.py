@@ -15,7 +15,8 @@ import shutil
 import subprocess
 import sys
 import time
-from itertools import chain, cycle
+from collections.abc import Iterator
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
@@ -91,7 +92,7 @@ def _drive(cluster: Cluster, messages: int, kills: int) -> dict[str, Any]:
     first, second = cluster.apis
     command = [str(downloads.load_generator()), *LOAD, f"-endpoint={first.endpoint}", f"-other-port={second.port}"]
     command += [f"-messages={messages}", f"-visibility={VISIBILITY_S}", f"-drain={VISIBILITY_S + 10}s"]
-    victims = cycle(chain(*zip(cluster.apis, cluster.redises, strict=True)))
+    victims: Iterator[ApiNode | RedisProcess] = cycle([first, cluster.redises[0], second, cluster.redises[1]])
     due = {100 * number // (kills + 1) for number in range(1, kills + 1)}
     killed: list[str] = []
     began_s = time.monotonic()
