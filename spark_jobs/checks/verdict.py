@@ -71,6 +71,7 @@ _SIGNS = {
 }
 
 
+_NO_RECORDED_RECEIVE = "acknowledged message has no recorded receive", "acknowledged messages have no recorded receive"
 _OF_THE_JOURNAL = {
     Kind.NOT_SENT: (
         "copy of a publish was acknowledged and not sent",
@@ -101,7 +102,8 @@ def _describe_tallies(tallies: Iterable[Tally], totals: Totals, publishes: Publi
         counts[one.kind, one.cause] += one.count
     sentences = []
     for (kind, cause), count in sorted(counts.items()):
-        text = counted(count, *(_TEXTS | _OF_THE_JOURNAL)[kind])
+        is_doubted = bool(cause) and kind is Kind.NOT_RECEIVED
+        text = counted(count, *(_NO_RECORDED_RECEIVE if is_doubted else (_TEXTS | _OF_THE_JOURNAL)[kind]))
         for first in publishes.not_sent[:1] if publishes and kind is Kind.NOT_SENT else ():
             text += f" (first: {first['detail']}, for the queue {first['queue']})"
         detail = f" ({details[cause]})" if details.get(cause) else ""

@@ -305,3 +305,11 @@ def test_the_reason_gives_the_same_figure_of_loss_as_the_verdict():
     ):
         assert verdict.lost == 12
         assert "12 acknowledged messages are lost: 7 gone, and 5 with a changed body" in verdict.reasons
+
+
+def test_a_missing_receive_that_a_gap_may_explain_is_not_called_a_loss() -> None:
+    verdict = decide(totals(not_received=1), Integrity(after=[OUTSIDE]), is_drained=True)
+
+    assert verdict.reasons == (
+        "1 acknowledged message has no recorded receive: a gap in the journal of n may explain it",
+    )
