@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from benchmarks import chart, downloads, results
+from benchmarks import chart, downloads, papers_section, results
 from benchmarks import table as tables
 from benchmarks.figures import CPU, DEFAULT_AGAINST, Metric, cells, format_number, leading_metric, median_memory
 from benchmarks.results import Run
 from benchmarks.scenarios import SCENARIOS
-from spark_jobs.workload import CQS_PAPER
 
 PAGE = downloads.ROOT / "docs/design/benchmarks.md"
 CHART = downloads.ROOT / "docs/images/core.svg"
@@ -31,8 +30,8 @@ tie. Python 3.14 is the version of the Docker image, and is measured in conda-fo
 ## One server
 
 Each message is sent, received and deleted. Unless a row says otherwise, there is one queue and each call carries one
-message of 1 KiB. CQS syncs every send and delete to disk before it responds. Many clients share one sync, but a single
-client waits for its own. ElasticMQ {elasticmq} works in memory. Its JVM first runs the same scenarios until its
+message of 1 KiB. CQS syncs every send and delete to disk before it responds. Many clients share one commit.
+ElasticMQ {elasticmq} works in memory. Its JVM first runs the same scenarios until its
 throughput stops rising.
 
 A ratio is CQS's figure divided by the other server's, and is **bold where CQS did worse**. The scenario with a fixed
@@ -41,6 +40,11 @@ rate shows the latency of sends, so a lower ratio is better there, as it is for 
 {comparisons}
 
 ![Throughput and send latency of CQS and ElasticMQ](../images/core.svg)
+
+A lone client waits for the hand-over to the process that writes, for SQLite, and for the sync. The second row lacks
+only the sync.
+
+{lone_send}
 
 ## Replicated queues
 
@@ -77,17 +81,33 @@ message of 1 KiB. The cluster's guide describes the loads, and [sizes a cluster]
 
 ## The papers
 
-{paper}
+The [papers](architecture.md#papers) had many machines and a network between them, so this compares results, not
+programs. Run a module as `python -m benchmarks.NAME`; its `--help` gives the method. These ran on {papers_machine}.
 
-These modules repeat the experiments of [the other papers](architecture.md#papers). Run one with `python -m`; its
-`--help` gives the method.
+{headlines}
 
-|paper|module|what it measures|
-|---|---|---|
-|BDQS|`benchmarks.hint`|throughput and order for each consistency hint|
-|QuiCK|`benchmarks.pools.pickup`|how long work waits in a pool|
-|EQS|`benchmarks.shards.ramp`|latency under a rising load, with and without autoscaling|
-|ZDMQ|`benchmarks.zero_hop`|latency with and without a load balancer|
+We lose in throughput and fan-out, and miss the 10 ms with three Cassandra nodes or under more load. There, the clients
+and all servers compete for two cores. We also have more duplicates, in a run with kills.
+
+This is the CQS paper's table with one warm Cassandra node, and the paper's figures in brackets. The last column has the
+median milliseconds of a send, a receive and a delete. [paper.json](../../benchmarks/results/paper.json) also has three
+nodes.
+
+{cqs_table}
+
+The six million messages had 64 bytes, and went in batches of ten. Nodes were killed {endured[node kills]} times,
+and Redis {endured[Redis kills]} times. The figures above come from the clients' ledger.
+A killed node loses the end of its journal, so Spark's verdict is "{endured[verdict]}":
+
+> {endured[answer]}
+
+The consistency hint applies only without Redis. Here, four simulated nodes serve {receivers} receivers.
+
+{hints}
+
+## The journal, the audit and the replay
+
+{costs}
 
 ## Measure it yourself
 
@@ -102,7 +122,7 @@ such as [core.json](../../benchmarks/results/core.json), record their commands a
 
 With `.venv` activated, `python -m benchmarks.plan --only core` repeats the first table. The run `matrix` adds deep
 backlogs, more sizes and goaws, another server that works in memory. `python -m benchmarks.pair BEFORE AFTER` measures
-two checkouts in turn. The other modules each measure one part of CQS, such as `memory`, `scaling` and `overload`.
+two checkouts in turn. The other modules each measure one part of CQS, such as `memory` and `overload`.
 """
 
 
@@ -131,7 +151,14 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         replicated=_stored("replicated", "server", "messages/s", "range", "pair ÷ this", "CQS µs", "store µs"),
         jobs=_stored("pools.jobs", "library", "jobs/s", "CPU µs/job", "producer", "broker", "worker"),
         cluster_cost=_stored("cluster_cost", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
-        paper=_cqs_paper(),
+        lone_send=_stored("lone_send", "store", "send ms"),
+        papers_machine=_name_machine(tables.load("paper").machine),
+        headlines=format_rows(papers_section.list_headlines()).replace("--:", "---"),
+        cqs_table=format_rows(papers_section.list_cqs_rows()),
+        endured=tables.load("endurance").rows[0],
+        receivers=papers_section.HINT_RECEIVERS,
+        hints=format_rows(papers_section.list_hint_rows()),
+        costs=format_rows(papers_section.list_costs()).replace("--:", "---"),
     )
 
 
@@ -174,24 +201,17 @@ def _memory(runs: Mapping[str, Run]) -> str:
     return f"{table}\n\n({', and '.join(_cite_run(name, run) for name, run in runs.items())})"
 
 
-def _cqs_paper() -> str:
-    measured = tables.load("paper")
-    ours = max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in measured.rows)
-    theirs = max(row.sent_per_s for row in CQS_PAPER.values())
-    return (
-        f"Under the load of the CQS paper, two API nodes accept up to {ours:,.0f} messages/s, while they share two "
-        f"cores with\nCassandra and Spark. The paper's accepted {theirs}, with a machine for each server and eight for "
-        f"Cassandra.\n\n({_cite(measured.command, measured.machine)})"
-    )
-
-
 def _load_run(name: str) -> Run:
     return results.load([results.FOLDER / f"{name}.json"])[0]
 
 
 def _cite(command: str, machine: Mapping[str, str]) -> str:
+    return f"`{command}`; {_name_machine(machine)}"
+
+
+def _name_machine(machine: Mapping[str, str]) -> str:
     processor = machine.get("processor", "unknown").replace("(R)", "").replace(" Processor", "")
-    return f"`{command}`; {processor}, Python {machine.get('python', 'unknown')}"
+    return f"{processor}, Python {machine.get('python', 'unknown')}"
 
 
 def _cite_run(name: str, run: Run) -> str:
