@@ -239,7 +239,7 @@ def test_off_costs_nothing_and_loads_nothing() -> None:
 def test_without_the_extra_one_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cqs.tracing", None)
 
-    with pytest.raises(CannotStart, match="otel"):
+    with pytest.raises(CannotStart, match=r"pip install .*'opentelemetry-sdk"):
         wiring.build_tracing(load({"traces": "otlp"}, {}).config)
 
 

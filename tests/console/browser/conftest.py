@@ -43,7 +43,7 @@ def chromium() -> Iterator[Any]:
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     """An open server with varied data and no passwords."""
     folder = tmp_path_factory.mktemp("console") / "data"
-    running = ServerProcess(folder)
+    running = ServerProcess(folder, "--lenient-attributes")
     running.start()
     fill(running.url, folder)
     yield running

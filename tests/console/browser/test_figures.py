@@ -40,7 +40,9 @@ _FIND_FAULTS = """figures => figures.filter(figure => figure.checkVisibility()).
 
 @pytest.fixture
 def large(tmp_path: Path) -> Iterator[ServerProcess]:
-    running = ServerProcess(tmp_path / "data", program=("-m", "tests.console.browser.large_server"))
+    running = ServerProcess(
+        tmp_path / "data", "--lenient-attributes", program=("-m", "tests.console.browser.large_server")
+    )
     running.start()
     fill(running.url, tmp_path / "data")
     yield running
