@@ -46,7 +46,7 @@ class Twins:
         self.paths, self.scripts, self.last_take = Counter(), {}, None
 
     def adapt(self, script):
-        spy = rb"redis.call('RPUSH', 'news', ear .. news) and (ear == 'deaf' and 0 or 1)"
+        spy = rb"redis.call('RPUSH', 'news', listener .. news) and (listener == 'deaf' and 0 or 1)"
         text = re.sub(rb"redis.pcall\('PUBLISH', CHANNEL.*", spy, script.text)
         texts = text.replace(b"return reply", b"return reply, 1"), text.replace(b"core and try_fast_path()", b"nil")
         assert script not in HOT or text not in texts
