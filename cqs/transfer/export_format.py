@@ -27,7 +27,7 @@ from msgspec import UNSET, UnsetType
 
 from cqs.clock import SystemClock
 from cqs.errors import CqsError
-from cqs.options.pause_end import read_pause_end
+from cqs.options.table import is_tagged_paused
 from cqs.shapes.extensions import PeekedMessage
 from cqs.topic import SQS
 from cqs.transfer.pool_calls import OwnLimits
@@ -72,7 +72,7 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
     @property
     def is_paused(self) -> bool:
         """Whether its tags ask for a pause that is not over yet."""
-        return (read_pause_end(self.tags.get("cqs:paused", "")) or 0) > SystemClock().now_ms()
+        return is_tagged_paused(self.tags, SystemClock().now_ms())
 
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):

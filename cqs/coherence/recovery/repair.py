@@ -174,7 +174,7 @@ class Repair:
 
             append m … no response      repair: the store has no m, so it is removed      a late replica has m after all
         """
-        held = [copy(entry) for entry in entries if entry.state is State.IN_FLIGHT]
+        held = [copy(entry) for entry in entries if entry.state is State.IN_FLIGHT]  # A cache may change its entries.
         if self.epochs.validate(observed) != observed.epoch:
             raise CacheUnavailable(
                 "The cache was not repaired, because what was read from the store may be out of date."

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import sys
-import time
 
 import click
 
 from cqs.client import CallFailed
+from cqs.clock import SystemClock
 from cqs.commands.parameters import Seconds
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
-from cqs.options.table import PAUSED
+from cqs.options.table import is_tagged_paused
 from cqs.util.terminal import escape_text
 
 
@@ -70,4 +70,4 @@ def _is_paused(session: Session, url: str) -> bool:
         tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     except CallFailed:
         return False
-    return (PAUSED.find(tags) or 0) > time.time() * 1_000
+    return is_tagged_paused(tags, SystemClock().now_ms())
