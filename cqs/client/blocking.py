@@ -78,7 +78,7 @@ class Client:
     def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         """Checks the options, without connecting. Raises ConfigError for an option that can't be used."""
         self._settings = Settings(endpoint, options)
-        self._actions = _BlockingActions(self._settings)
+        self._actions = self._build_actions()
         self.endpoint = self._settings.join_endpoints()
 
     def __enter__(self) -> Self:
@@ -103,10 +103,13 @@ class Client:
             except OSError as error:
                 raise build_failure(route, error, was_sent=True) from error
 
-    def _get_actions(self) -> _BlockingActions:
+    def _build_actions(self) -> BlockingActions:
+        return BlockingActions(self._settings)
+
+    def _get_actions(self) -> BlockingActions:
         if self._actions.pid != os.getpid():
             self._actions.close()
-            self._actions = _BlockingActions(self._settings)
+            self._actions = self._build_actions()
         return self._actions
 
     call = _block(Actions.call)
@@ -182,7 +185,9 @@ class Client:
     list_webhooks = _block(Actions.list_webhooks)
 
 
-class _BlockingActions(Actions):
+class BlockingActions(Actions):
+    """Supplies `Actions` with blocking sockets. Belongs to the process that made it."""
+
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.pid = os.getpid()

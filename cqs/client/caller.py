@@ -85,7 +85,9 @@ class Caller(ABC):
     async def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
         """Calls an action of SNS at the endpoint, with members by their wire names. A call in doubt is not repeated.
         Raises CallFailed."""
+        return await self._request_sns(action, members)
 
+    async def _request_sns(self, action: str, members: Mapping[str, object]) -> dict[str, Any]:
         async def attempt(settings: Settings) -> dict[str, Any]:
             response = await self._exchange(settings, sns.build_request(settings, action, members), TIMEOUT_S)
             return sns.decode_result(settings, response, action)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from http import HTTPStatus
 from time import monotonic, sleep
-from typing import Any, TypeVar
+from typing import Any, TypeVar, Unpack
 
 import click
 
 from cqs.action_table import ACTIONS
-from cqs.client import CallFailed, Client
+from cqs.client import CallFailed, Client, Keys
+from cqs.client.blocking import BlockingActions, finish
+from cqs.client.options import Options, Settings
 from cqs.util.terminal import escape_text
 
 WAIT_S_MAX = 120
@@ -21,23 +23,45 @@ _T = TypeVar("_T")
 
 
 class RetryingClient(Client):
-    """Repeats a call for WAIT_S_MAX, where that is safe. An endpoint that has never answered may be mistyped, and is
-    not waited for."""
+    """Repeats each request for WAIT_S_MAX, where that is safe. An endpoint that has never answered may be mistyped, and
+    is not waited for."""
 
-    _has_answered = False
+    def __init__(
+        self, endpoint: str | None = None, *, find_keys: Callable[[], Keys] | None = None, **options: Unpack[Options]
+    ) -> None:
+        """`find_keys` is asked before each attempt, since temporary keys can expire during a long command."""
+        self._find_keys = find_keys
+        super().__init__(endpoint, **options)
 
-    def call(self, /, action: str, **members: Any) -> dict[str, Any]:
-        return self._retry(action, partial(super().call, action, **members))
+    def _build_actions(self) -> BlockingActions:
+        return _RetryingActions(self._settings, self._find_keys)
 
-    def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
-        return self._retry(action, partial(super().call_sns, action, **members))
 
-    def _retry(self, action: str, call: Callable[[], _T]) -> _T:
+class _RetryingActions(BlockingActions):
+    """Overrides the two methods through which every request passes."""
+
+    def __init__(self, settings: Settings, find_keys: Callable[[], Keys] | None) -> None:
+        super().__init__(settings)
+        self._find_keys = find_keys
+        self._has_answered = False
+
+    async def _request(
+        self, action: str, queue_url: str, body: bytes, result: type[_T], *, may_repeat: bool, wait_s: float = 0
+    ) -> _T:
+        call = partial(super()._request, action, queue_url, body, result, may_repeat=may_repeat, wait_s=wait_s)
+        return self._retry(action, call)
+
+    async def _request_sns(self, action: str, members: Mapping[str, object]) -> dict[str, Any]:
+        return self._retry(action, partial(super()._request_sns, action, members))
+
+    def _retry(self, action: str, call: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
         may_repeat = action in _REPEATABLE
         until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
         while True:
+            if self._find_keys is not None:
+                self._settings.keys = self._find_keys()
             try:
-                result = call()
+                result = finish(call())
             except CallFailed as error:
                 self._has_answered |= bool(error.status)
                 may_pass = self._has_answered and error.is_transient and not _is_not_implemented(action, error)

@@ -147,7 +147,7 @@ async def test_enqueues_to_a_frozen_server_end_at_their_deadline(monkeypatch):
 @both_ways
 @pytest.mark.parametrize("key", [None, "k"])
 async def test_an_enqueue_whose_answer_is_lost_is_repeated_only_with_a_key(app, client, monkeypatch, is_blocking, key):
-    kind = blocking._BlockingActions if is_blocking else asynchronous.AsyncClient
+    kind = blocking.BlockingActions if is_blocking else asynchronous.AsyncClient
     exchange, losses = kind._exchange, [1, 2]
 
     async def lose(self, route, request, timeout_s):

@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
 
 from cqs.client import Keys
 from cqs.commands.retrying import RetryingClient
@@ -21,17 +20,6 @@ _ANY_KEYS = Keys("none", "none")
 """Dummy keys for a local server, if the user has none. moto needs a signature to tell which service is called."""
 
 
-class _RenewingClient(RetryingClient):
-    """Asks for the keys before each call, since temporary ones expire during a long migration."""
-
-    find_keys: Callable[[], Keys] | None = None
-
-    def call(self, /, action: str, **members: Any) -> dict[str, Any]:
-        if self.find_keys is not None:
-            self._settings.keys = self.find_keys()
-        return super().call(action, **members)
-
-
 def build_source_client(endpoint: str, profile: str | None, region: str | None) -> RetryingClient:
     """Returns a client for the source, with the keys of the environment or of an AWS profile. Raises ConfigError, as do
     its calls if keys can't be renewed."""
@@ -40,16 +28,15 @@ def build_source_client(endpoint: str, profile: str | None, region: str | None) 
     has_keys = os.environ.get("AWS_ACCESS_KEY_ID") and os.environ.get("AWS_SECRET_ACCESS_KEY")
     if profile or not has_keys:
         find_keys, profile_region = _ask_botocore(profile, is_needed=bool(amazon or os.environ.get("AWS_PROFILE")))
-    client = _RenewingClient(
+    return RetryingClient(
         endpoint,
+        find_keys=find_keys,
         region=region or (amazon[1] if amazon else os.environ.get("AWS_REGION") or profile_region),
         keys=find_keys() if find_keys else None if has_keys else _ANY_KEYS,
         attempts=1,
         auto_create=False,
         zero_hop=False,
     )
-    client.find_keys = find_keys
-    return client
 
 
 def _ask_botocore(profile: str | None, *, is_needed: bool) -> tuple[Callable[[], Keys] | None, str | None]:

@@ -9,8 +9,11 @@ from collections import Counter
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.client import CallFailed, Client
+from cqs.client import CallFailed, Client, Keys
+from cqs.client.blocking import BlockingActions
+from cqs.client.caller import Caller
 from cqs.commands.messages import peek
+from cqs.commands.retrying import RetryingClient
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.service import export_messages
 from cqs.transfer import topic_calls
@@ -27,15 +30,15 @@ async def shell():
 
 def refuse_twice(monkeypatch):
     """Of the calls of each action but ImportMessages only every third is made."""
-    counts, call = Counter(), Client.call
+    counts, call = Counter(), Caller._request
 
-    def refuse(client, action, **members):
+    def refuse(caller, action, *args, **options):
         counts[action] += 1
         if counts[action] % 3 and action != "ImportMessages":
             raise CallFailed("busy", "ServiceUnavailable", 503)
-        return call(client, action, **members)
+        return call(caller, action, *args, **options)
 
-    monkeypatch.setattr(Client, "call", refuse)
+    monkeypatch.setattr(Caller, "_request", refuse)
 
 
 async def test_export_continues_at_the_page_that_was_refused(shell, monkeypatch):
@@ -73,7 +76,7 @@ async def test_redrive_waits_until_it_can_start(shell, monkeypatch):
 
 @pytest.mark.parametrize(("answers", "is_waited_for"), [(0, False), (1, True)])
 async def test_only_a_server_that_has_answered_is_waited_for(shell, monkeypatch, pauses, answers, is_waited_for):
-    lost, call, left = CallFailed("no connection"), Client.call, iter(range(answers))
+    lost, call, left = CallFailed("no connection"), Caller._request, iter(range(answers))
     lost.is_transient = True
 
     def lose(*args, **members):
@@ -81,10 +84,25 @@ async def test_only_a_server_that_has_answered_is_waited_for(shell, monkeypatch,
             raise lost
         return call(*args, **members)
 
-    monkeypatch.setattr(Client, "call", lose)
+    monkeypatch.setattr(Caller, "_request", lose)
 
     assert (await shell.run("export", "/000000000000/orders")).exception is lost
     assert bool(pauses) == is_waited_for
+
+
+@pytest.mark.parametrize("call", [Client.list_queues, lambda client: client.call_sns("ListTopics")], ids=["sqs", "sns"])
+def test_each_attempt_is_signed_with_the_current_keys(monkeypatch, call):
+    keys, requests = (Keys(key_id, "secret") for key_id in ("first", "second")), []
+
+    async def refuse(_actions, _route, request, _timeout_s):
+        requests.append(request)
+        raise CallFailed("busy", "ServiceUnavailable", 503) if len(requests) == 1 else CallFailed("no", "Denied", 403)
+
+    monkeypatch.setattr(BlockingActions, "_exchange", refuse)
+    with pytest.raises(CallFailed, match="no"):
+        call(RetryingClient("http://127.0.0.1:1", find_keys=lambda: next(keys), attempts=1))
+
+    assert [request.split(b"Credential=")[1].split(b"/")[0] for request in requests] == [b"first", b"second"]
 
 
 async def test_second_export_to_a_file_leaves_the_first_alone(shell, tmp_path):
