@@ -65,8 +65,10 @@ async def publish(
 
 
 def _measure_copies(notification: Notification, subscriptions: Sequence[Subscription]) -> int:
+    """Returns the bytes of all copies. If there is a text for each protocol, the largest counts for every copy."""
     if notification.texts:
-        notification = replace(notification, message=max(notification.message, *notification.texts.values(), key=len))
+        texts = {notification.message, *notification.texts.values()}
+        return max(_measure_copies(replace(notification, message=text, texts={}), subscriptions) for text in texts)
     wrapped = sum(not one.is_raw for one in subscriptions)
     raw_size = notification_rules.measure(notification) * (len(subscriptions) - wrapped)
     return raw_size + (envelope.measure(notification) * wrapped if wrapped else 0)

@@ -189,6 +189,15 @@ async def test_the_copies_of_one_call_have_a_limited_size(bench, topic, monkeypa
         await publish(bench, topic, "\x01" * 40)
 
 
+async def test_a_longer_text_for_webhooks_does_not_hide_a_larger_one_for_queues(bench, topic, monkeypatch):
+    monkeypatch.setattr(limits, "FAN_OUT_BYTES_MAX", 200)
+    await listen(bench, topic, "a")
+    texts = json.dumps({"default": "😀" * 51, "http": "x" * 52})
+
+    with pytest.raises(InvalidParameter, match="204 bytes"):
+        await publish(bench, topic, Notification(message=texts, structure="json"))
+
+
 async def test_a_message_is_signed_once_for_all_envelopes_and_never_for_raw_copies(bench, topic):
     raw = await listen(bench, topic, "raw")
     wrapped = [await listen(bench, topic, name, is_raw=False, FilterPolicy='{"a": ["x"]}') for name in "ab"]
