@@ -78,8 +78,8 @@ def seconds(value: float | None) -> str:
     if value is None or not isfinite(value):
         return NOTHING
     for unit, step in (("s", 1.0), ("ms", 1e-3), ("\u00b5s", 1e-6)):
-        if value >= step:
-            return f"{value / step:.3g} {unit}"
+        if (shown := float(f"{value / step:.3g}")) >= 1:
+            return f"{shown:g} {unit}"
     return "0 s"
 
 

@@ -45,7 +45,16 @@ def test_durations(ms: float | None, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "text"), [(0.00025, "250 \u00b5s"), (0.0025, "2.5 ms"), (1.5, "1.5 s"), (0, "0 s"), (None, "\u2013")]
+    ("value", "text"),
+    [
+        (0.00025, "250 \u00b5s"),
+        (0.0025, "2.5 ms"),
+        (0.9997, "1 s"),
+        (1.5, "1.5 s"),
+        (1200, "1200 s"),
+        (0, "0 s"),
+        (None, "\u2013"),
+    ],
 )
 def test_short_times(value: float | None, text: str) -> None:
     assert formats.seconds(value) == text
