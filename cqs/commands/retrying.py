@@ -59,7 +59,9 @@ class _RetryingActions(BlockingActions):
         until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
         while True:
             if self._find_keys is not None:
-                self._settings.keys = self._find_keys()
+                keys = self._find_keys()
+                for endpoint in self._settings.endpoints:
+                    endpoint.keys = keys
             try:
                 result = finish(call())
             except CallFailed as error:

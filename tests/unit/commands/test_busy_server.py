@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 from cqs.client import CallFailed, Client, Keys
 from cqs.client.blocking import BlockingActions
 from cqs.client.caller import Caller
+from cqs.client.failover import Failover
 from cqs.commands.messages import peek
 from cqs.commands.retrying import RetryingClient
 from cqs.errors import CqsError, StoreUnavailable
@@ -91,7 +92,7 @@ async def test_only_a_server_that_has_answered_is_waited_for(shell, monkeypatch,
 
 
 @pytest.mark.parametrize("call", [Client.list_queues, lambda client: client.call_sns("ListTopics")], ids=["sqs", "sns"])
-def test_each_attempt_is_signed_with_the_current_keys(monkeypatch, call):
+def test_each_attempt_is_signed_with_the_current_keys_at_any_endpoint(monkeypatch, call):
     keys, requests = (Keys(key_id, "secret") for key_id in ("first", "second")), []
 
     async def refuse(_actions, _route, request, _timeout_s):
@@ -99,8 +100,10 @@ def test_each_attempt_is_signed_with_the_current_keys(monkeypatch, call):
         raise CallFailed("busy", "ServiceUnavailable", 503) if len(requests) == 1 else CallFailed("no", "Denied", 403)
 
     monkeypatch.setattr(BlockingActions, "_exchange", refuse)
+    client = RetryingClient("http://127.0.0.1:1,http://127.0.0.1:2", find_keys=lambda: next(keys), attempts=1)
+    monkeypatch.setattr(Failover, "attempt", lambda _, attempt: attempt(client._settings.endpoints[len(requests)]))
     with pytest.raises(CallFailed, match="no"):
-        call(RetryingClient("http://127.0.0.1:1", find_keys=lambda: next(keys), attempts=1))
+        call(client)
 
     assert [request.split(b"Credential=")[1].split(b"/")[0] for request in requests] == [b"first", b"second"]
 
