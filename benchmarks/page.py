@@ -95,9 +95,10 @@ nodes.
 
 {cqs_table}
 
-The six million messages had 64 bytes, and went in batches of ten. Nodes were killed {endured[node kills]} times,
-and Redis {endured[Redis kills]} times. The figures above come from the clients' ledger.
-A killed node loses the end of its journal, so Spark's verdict is "{endured[verdict]}":
+The six million messages had 64 bytes, and went in batches of ten. The one Cassandra node stayed up.
+API nodes were killed {endured[node kills]} times, and Redis {endured[Redis kills]} times.
+The figures above come from the clients' ledger. A killed node loses the end of its journal, so Spark misses the
+duplicates whose first delivery was there, and its verdict is "{endured[verdict]}":
 
 > {endured[answer]}
 

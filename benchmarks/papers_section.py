@@ -25,7 +25,7 @@ def list_headlines() -> list[Row]:
     )
     scaling, fixed = _select("shards.ramp")
     embedded, cluster = (
-        _select("topics", {"server": name, "delivery": "raw"})[0]["deliveries/min"]
+        round(int(_select("topics", {"server": name, "delivery": "raw"})[0]["deliveries/min"]), -4)
         for name in ("cqs", "cqs-redis-cassandra")
     )
     pushes = [f"{row['push p50 ms']:.1f}" for row in _select("zero_hop", {"route": "zero hop", "threads": 1})]
@@ -38,15 +38,17 @@ def list_headlines() -> list[Row]:
         ("CQS", "loses one message in two million, duplicates two",
          f"{endured['lost']} lost and {endured['duplicates']:,} duplicated of {endured['acknowledged']:,}",
          "endurance"),
-        ("BDQS", "linear scaling to 70 nodes", f"four throttled nodes carry {scaled['÷ 1 node']:.1f} times one's load",
-         "scaling"),
+        ("BDQS", "linear scaling to 70 nodes",
+         f"four API nodes, each with 8 % of a core, carry {scaled['÷ 1 node']:.1f} times one's load", "scaling"),
         ("BDQS", "better order costs duplicates", "it costs throughput; see below", "hint"),
-        ("QuiCK", "picks up skewed work in 193 ms (median) and 8.2 s (p99.9)", f"{skewed}; uniform work in {uniform}",
+        ("QuiCK", "picks up skewed work in 193 ms (median) and 8.2 s (p99.9)",
+         f"{skewed}; uniform work in {uniform}; on one server, at a twelfth of the rate, so without a backlog",
          "pools.pickup"),
         ("EQS", "flat latency under a rising load",
-         f"from {scaling[low]} to {scaling[high]} ms; to {fixed[high]:,} without autoscaling", "shards.ramp"),
+         f"on throttled Redis servers, from {scaling[low]} to {scaling[high]} ms; "
+         f"to {float(fixed[high]) / 1_000:.1f} s without autoscaling", "shards.ramp"),
         ("EQS", "over a million deliveries a minute, without a disk",
-         f"{embedded:,} on one server, {cluster:,} on the cluster", "topics"),
+         f"{embedded:,} raw ones on one server, {cluster:,} on the cluster", "topics"),
         ("ZDMQ", "2 to 4 ms", f"a lone send of 1 kB, 64 kB and 1 MB takes {'/'.join(pushes)} ms", "zero_hop"),
     ]  # fmt: skip
     return [{"paper": paper, "claim": claim, "ours": ours, "module": f"`{name}`"} for paper, claim, ours, name in rows]
@@ -86,7 +88,7 @@ def list_costs() -> list[Row]:
     )
     (audit,), (replay,) = _select("endurance"), _select("replay_cost", {"checkout": "own"})
     rows = [
-        ("journal", f"{singles:.0f} % more CPU in the server; {batches:.0f} % with batches of ten", "journal"),
+        ("journal", f"{singles:.0f} % more CPU in a server on SQLite; {batches:.0f} % with batches of ten", "journal"),
         ("audit", f"{audit['audit s']} s for {audit['events']:,} events", "endurance"),
         ("replay", f"{replay['CPU µs/call']} µs of CPU for each call", "replay_cost"),
     ]
