@@ -3,6 +3,7 @@
 import json
 import random
 import subprocess
+from itertools import chain, islice, product, starmap
 
 import pytest
 
@@ -44,6 +45,13 @@ VERDICTS = [
     ({"a": [1], "$or": [{"a": [2]}, {"b": [3]}]}, {"a": 2}, True),
 ]
 """A pattern for the body, a body, and whether event-ruler finds that they match."""
+CONTRADICTED = [
+    # Neither condition matches alone.
+    ({"a": [{"wildcard": "*y*"}, {"equals-ignore-case": "é"}]}, {"a": "ß"}, True),
+    # It matches without the element `{"c": 3}`, and with the older matcher.
+    ({"a": {"b": [1], "c": [2]}}, {"a": [{"b": 1}, {"c": 3}], "a.c": 2}, False),
+]
+"""Verdicts in which event-ruler 2.1.0 contradicts itself, and which filters do not copy."""
 NAMES = ["a", "a", "b", "b", "c", "a.b", "a-b"]
 TEXTS = ["", "x", "X", "xy", "Xyx", "y*", "é", "É", "ß", "SS", "1", "null", "10.0.0.1", "10.0.1.1"]
 NUMBERS = [0, 1, 1.0, -1, 1e-6, 1.000001, 2.5, 1_800_000_000, -1e15, 1e100]
@@ -53,12 +61,36 @@ def accept(pattern, body):
     return Filters([{"body": pattern}]).accept({"body": json.dumps(body)})
 
 
-def judge(cases):
+def judge(cases, *arguments):
     """For each pattern and its bodies: the verdicts, or None if the pattern is refused."""
     lines = ["\t".join(json.dumps({"body": one}) for one in (pattern, *bodies)) for pattern, bodies in cases]
-    command = [*toolchains.JAVA_PROGRAM, toolchains.ruler_class_path(), str(toolchains.RULER / "Judge.java")]
+    command = [
+        *toolchains.JAVA_PROGRAM,
+        toolchains.ruler_class_path(),
+        str(toolchains.RULER / "Judge.java"),
+        *arguments,
+    ]
     done = subprocess.run(command, input="\n".join(lines), stdout=subprocess.PIPE, text=True, check=True)
     return [None if line == "refused" else [one == "1" for one in line] for line in done.stdout.split()]
+
+
+def split(pattern):
+    """Returns a pattern for each choice of one condition in every list, and of one alternative in every `$or`."""
+
+    def list_choices(name, value):
+        if name == "$or":
+            return [[one, one] for alternative in value for one in split(alternative)]
+        return split(value) if isinstance(value, dict) else [[condition] for condition in value]
+
+    return [dict(zip(pattern, chosen, strict=True)) for chosen in product(*starmap(list_choices, pattern.items()))]
+
+
+def judge_again(cases):
+    """Returns event-ruler's verdict on each pattern and body without the faults in CONTRADICTED: whether its older
+    matcher accepts any of the pattern's choices."""
+    choices = [[(one, [body]) for one in split(pattern)] for pattern, body, _ in cases]
+    verdicts = iter(judge(chain(*choices), "older"))
+    return [[True] in list(islice(verdicts, len(own))) for own in choices]
 
 
 def draw_scalar(chance):
@@ -144,6 +176,14 @@ def test_the_recorded_verdicts_are_those_of_event_ruler():
 
 @pytest.mark.extended
 @needs("javac", "mvn")
+def test_a_filter_does_not_copy_the_faults_of_event_ruler():
+    assert judge((pattern, [body]) for pattern, body, _ in CONTRADICTED) == [[verdict] for *_, verdict in CONTRADICTED]
+    opposites = [not verdict for *_, verdict in CONTRADICTED]
+    assert [accept(pattern, body) for pattern, body, _ in CONTRADICTED] == judge_again(CONTRADICTED) == opposites
+
+
+@pytest.mark.extended
+@needs("javac", "mvn")
 def test_event_ruler_agrees_on_generated_patterns_and_bodies(seed):
     chance = random.Random(seed)
     cases = [(draw_pattern(chance), [draw_object(chance) for _ in range(20)]) for _ in range(3_000)]
@@ -154,7 +194,9 @@ def test_event_ruler_agrees_on_generated_patterns_and_bodies(seed):
         for body, verdict in zip(bodies, verdicts, strict=True)
     ]
 
-    wrong = [case for case in compared if accept(*case[:2]) is not case[2]]
+    differing = [case for case in compared if accept(*case[:2]) is not case[2]]
+    wrong = [case for case, again in zip(differing, judge_again(differing), strict=True) if again is case[2]]
 
     assert sorted(wrong, key=lambda case: len(str(case)))[:8] == [], f"{len(wrong)} of {len(compared)}"
+    assert len(differing) < len(compared) / 2_000
     assert 5_000 < sum(verdict for *_, verdict in compared) < len(compared) - 5_000

@@ -3,13 +3,16 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import software.amazon.event.ruler.Machine;
 
-/** Reads lines of a pattern and events, separated by tabs. Prints "refused", or a 1 or 0 for each event. */
+/**
+ * Reads lines of a pattern and events, separated by tabs. Prints "refused", or a 1 or 0 for each event. An argument
+ * selects the library's older matcher.
+ */
 public class Judge {
     public static void main(String[] arguments) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line; (line = input.readLine()) != null; ) {
             String[] parts = line.split("\t");
-            Machine machine = Machine.builder().build();
+            Machine machine = Machine.builder().withStructuredMatching(arguments.length == 0).build();
             try {
                 machine.addRule("rule", parts[0]);
             } catch (Exception error) {
