@@ -30,6 +30,14 @@ or its Cassandra is slow, may have missed it even so. It re-reads the queue befo
     continues: knows generation 3
     append to 3, put: its cache has 3
     last sync is over SYNC_MS ago ────────► reads 4, refuses (503)      without the read: acknowledged, and garbage
+
+A node whose list of Redis servers has expired may use a shard's former place, and so not share the others' cache. It
+therefore waits SYNC_MS after its own purge, and re-reads the queue after its own send:
+
+    node A, with the old list               former place    new place       node B
+    ─────────────────────────               ────────────    ─────────       ──────
+    purges, drops 3 ──────────────────────► absent
+    without the wait: responds                              has 3 ◄──────── append to 3, put: acknowledged, and garbage
 """
 
 from __future__ import annotations
@@ -134,7 +142,11 @@ class RegistrySync:
     def is_stale(self, key: QueueName) -> bool:
         """Returns whether another node may have acknowledged a purge or deletion of the queue that this node has
         missed."""
-        return self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
+        is_late = self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
+        return is_late or self._is_server_list_expired()
+
+    def _is_server_list_expired(self) -> bool:
+        return self.cluster.router is not None and not self.cluster.router.is_leased
 
     async def announce_changed(self, queue: Queue) -> None:
         """Announces that the queue is new or has a new version."""
@@ -301,6 +313,7 @@ class RegistrySync:
         purged just now."""
         is_dropped = True
         for shard in queue.list_shards():
+            is_dropped &= not self._is_server_list_expired()
             try:
                 await self.cache.drop(shard_of(shard))
                 self.on_dropped(shard_of(shard))
