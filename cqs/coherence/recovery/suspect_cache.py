@@ -62,10 +62,14 @@ class SuspectCache:
             gone, stored = await self._read_store(queue, taken) if is_suspect or own else (set[int](), {})
             leases = self._forget_ended(queue, own, stored, now_ms) if own else leases
             superseded = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
-            leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
             left = [one for one in taken if one.address not in gone and one.address not in superseded]
+            replaced = [one for one in left if _is_being_replaced(one, stored, leases)]
+            for one in replaced:
+                del stored[one.address]
+            leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
             foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
             await self._hide_foreign(queue, foreign, leases)
+            await self.copies.withdraw(queue, replaced, [])
         except CqsError as error:
             if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
                 await self.releases.give_back(queue, taken)
@@ -125,6 +129,22 @@ class SuspectCache:
     def _to_entry(self, queue: Queue, taken: Received, lease: Lease) -> Entry:
         stored = Stored(taken.address, taken.sent_ms, 0, taken.group, taken.sequence, lease)
         return to_entry(queue, stored, self.clock.now_ms())
+
+
+def _is_being_replaced(received: Received, stored: Mapping[int, Lease], own: Mapping[int, Lease]) -> bool:
+    """Returns whether the store has this receive's lease, but this node is about to write a higher one over it. The
+    receive then gives way, and withdraws its lease in case the other gives way too.
+
+        a receive from the cache         store          a receive from the store, on the same node
+        ────────────────────────         ─────          ──────────────────────────────────────────
+        takes m: lease 3                 no lease ────► chooses m: lease 5, which is slow to be written
+        writes, reads again ───────────► lease 3
+        without the check: delivers m    lease 5 ◄───── delivers m too, or releases it while it is held
+    """
+    current, coming = stored.get(received.address), own.get(received.address)
+    if current is None or coming is None:
+        return False
+    return current.receive_number == received.receive_number < coming.receive_number
 
 
 def _is_foreign(received: Received, lease: Lease | None) -> bool:

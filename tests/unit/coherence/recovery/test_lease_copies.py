@@ -94,3 +94,41 @@ async def test_a_delivery_that_the_cache_has_missed_costs_no_refill():
     assert (await bench.cache.state(shard_of(queue))).epoch == epoch
     assert (entry.receive_number, entry.receive_count) == (delivered.received.receive_number, 1)
     assert await bench.bodies(queue) == []
+
+
+@pytest.mark.parametrize("slow_call", ["lease", "read"])
+async def test_a_receive_from_a_lost_cache_gives_way_to_a_slow_one_from_the_store_on_its_node(slow_call, monkeypatch):
+    """One that is slow to read would give way too, if the first left its lease in the store."""
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "one")
+    await town.make_known(queue, "a", "b")
+
+    async def start_until(name, work):
+        call, reached, resume = getattr(town.store, name), asyncio.Event(), asyncio.Event()
+
+        async def paused(*args):
+            monkeypatch.setattr(town.store, name, call)
+            reached.set()
+            await resume.wait()
+            return await call(*args)
+
+        monkeypatch.setattr(town.store, name, paused)
+        task = asyncio.create_task(work)
+        await reached.wait()
+        return task, resume
+
+    coherence = a.engine.coherence
+    request = TakeRequest(count_max=1, visibility_ms=HOUR_MS, retention_ms=HOUR_MS, in_flight_max=10)
+    taken = (await town.cache.take(shard_of(queue), request)).received
+    first, resume_first = await start_until("lease", coherence.read_path.lease(queue, taken, "", False))
+    await town.cache.drop(shard_of(queue))
+    town.clock.advance_ms(10)
+    second, resume_second = await start_until(slow_call, coherence.fallback.take(queue, 1, HOUR_MS, may_give_up=False))
+
+    resume_first.set()
+    got = await first
+    resume_second.set()
+    got += await second
+    await coherence.filler.fill_now(queue, 1)
+
+    assert len(got) + len(await b.bodies(queue)) == 1
