@@ -63,6 +63,12 @@ class Cluster:
         """This node's data centre; "" = the store has only one."""
         return self.homes.datacenter if self.homes is not None else ""
 
+    @property
+    def is_server_list_expired(self) -> bool:
+        """Whether this node's lease on the list of cache servers has ended, so that a shard may have moved without its
+        knowledge."""
+        return self.router is not None and not self.router.is_leased
+
     def locate(self, shard: Shard) -> str:
         """Returns the name of the cache server that holds a shard; "" means this process."""
         return "" if self.router is None else self.router.locate(shard).name

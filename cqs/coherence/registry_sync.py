@@ -143,10 +143,7 @@ class RegistrySync:
         """Returns whether another node may have acknowledged a purge or deletion of the queue that this node has
         missed."""
         is_late = self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
-        return is_late or self._is_server_list_expired()
-
-    def _is_server_list_expired(self) -> bool:
-        return self.cluster.router is not None and not self.cluster.router.is_leased
+        return is_late or self.cluster.is_server_list_expired
 
     async def announce_changed(self, queue: Queue) -> None:
         """Announces that the queue is new or has a new version."""
@@ -313,7 +310,7 @@ class RegistrySync:
         purged just now."""
         is_dropped = True
         for shard in queue.list_shards():
-            is_dropped &= not self._is_server_list_expired()
+            is_dropped &= not self.cluster.is_server_list_expired
             try:
                 await self.cache.drop(shard_of(shard))
                 self.on_dropped(shard_of(shard))

@@ -192,8 +192,7 @@ class PopPath:
         return (homes is None or await homes.is_here_for_all(shard_of(queue))) and self._is_leased()
 
     def _is_leased(self) -> bool:
-        router = self.cluster.router
-        return (router is None or router.is_leased) and not self.cluster.membership.exclusion.refusal
+        return not self.cluster.is_server_list_expired and not self.cluster.membership.exclusion.refusal
 
     def _is_within(self, began_s: float, span_ms: int) -> bool:
         return self.clock.monotonic_s() - began_s < span_ms / 1_000
