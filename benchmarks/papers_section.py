@@ -39,10 +39,11 @@ def list_headlines() -> list[Row]:
          f"{endured['lost']} lost and {endured['duplicates']:,} duplicated of {endured['acknowledged']:,}",
          "endurance"),
         ("BDQS", "linear scaling to 70 nodes",
-         f"four API nodes, each with 8 % of a core, carry {scaled['÷ 1 node']:.1f} times one's load", "scaling"),
+         f"four API nodes, each with {100 * float(scaled['node cores']):.0f} % of a core, "
+         f"carry {scaled['÷ 1 node']:.1f} times one's load", "scaling"),
         ("BDQS", "better order costs duplicates", "it costs throughput; see below", "hint"),
         ("QuiCK", "picks up skewed work in 193 ms (median) and 8.2 s (p99.9)",
-         f"{skewed}; uniform work in {uniform}; on one server, at a twelfth of the rate, so without a backlog",
+         f"{skewed}; uniform work in {uniform}; on one server, at a rate too low for a backlog",
          "pools.pickup"),
         ("EQS", "flat latency under a rising load",
          f"on throttled Redis servers, from {scaling[low]} to {scaling[high]} ms; "
