@@ -38,6 +38,7 @@ from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Send
 from cqs.cache.redis.health import RUN_ID_LENGTH
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.sharing import CLAIM_INDEX
 
 KEPT_MS = 20_000
 STILL_S = 5.0
@@ -47,7 +48,8 @@ SEEN_MS = 2_000
 LEFT_MAX = 16
 _UNMARKED = "-"
 _LOOK = Script(
-    """
+    CLAIM_INDEX
+    + """
 local known = redis.call('GET', KEYS[1])
 local mark = known
 if known and redis.call('PTTL', KEYS[1]) < tonumber(ARGV[4]) then
@@ -70,7 +72,7 @@ else
   redis.call('SET', KEYS[1], mark, 'PX', ARGV[3])
 end
 redis.call('SET', KEYS[2], ARGV[5], 'PX', ARGV[3])
-return mark
+return {mark, claim_index(KEYS[3], KEYS[4], ARGV[8], ARGV[9] == '1', ARGV[3])}
 """
 )
 
@@ -97,22 +99,29 @@ class Incarnation:
         self._was_suspended |= now_s - self._ticked_s >= STILL_S
         self._ticked_s = now_s
 
-    async def look(self, send: Send, run_id: str, origin: str) -> bytes:
+    async def look(
+        self, send: Send, run_id: str, origin: str, installation: bytes, was_guest: bool
+    ) -> tuple[bytes, bool]:
         """Returns the name of the current incarnation of the server with this run id, from now on the same for all
-        nodes that look. Raises CacheUnavailable."""
+        nodes that look, and whether the installation is a guest there (`cqs.cache.redis.sharing`). Raises
+        CacheUnavailable."""
         self.tick()
         left = self._left.get(run_id, "") if run_id != self._run_id else ""
         is_doubtful = self._was_suspended
         mark = self._mark if run_id == self._run_id and not is_doubtful else self.new_mark()
         ttl_min = KEPT_MS - SEEN_MS if is_doubtful else 0
         last_origin = self._origin if run_id == self._run_id else ""
-        words = (keys.LIFE, keys.ORIGIN, mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark())
-        answer = await send(b"EVAL", _LOOK.text, 2, *words)
+        names = (keys.LIFE, keys.ORIGIN, keys.OWNER, keys.GUEST + installation)
+        words = (mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark(), installation, int(was_guest))
+        found, is_guest = cast("tuple[bytes, int]", await send(b"EVAL", _LOOK.text, len(names), *names, *words))
         self._was_suspended &= not is_doubtful
         if self._run_id and run_id != self._run_id:
             self._leave()
-        self._run_id, self._origin, self._mark = run_id, origin, cast(bytes, answer).decode()
+        self._run_id, self._origin, self._mark = run_id, origin, found.decode()
         self._left.pop(run_id, None)
+        return self._build_name(run_id), bool(is_guest)
+
+    def _build_name(self, run_id: str) -> bytes:
         if self._mark == _UNMARKED:
             return run_id[:RUN_ID_LENGTH].encode()
         return blake2b(f"{run_id} {self._mark}".encode(), digest_size=RUN_ID_LENGTH // 2).hexdigest().encode()

@@ -46,7 +46,7 @@ from cqs.cache.redis.keys import LIFE
 from cqs.cache.redis.probe import probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, in_words
 from cqs.cache.redis.script import Script
-from cqs.cache.redis.sharing import claim_index
+from cqs.cache.redis.sharing import name_guest_index
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
@@ -257,11 +257,11 @@ class RedisServer:
         fields = parse_info(await send(b"INFO"))
         check_fit(fields)
         self._note_memory(fields)
-        process = read_run_id(fields)
-        self._run_id = await self._life.look(send, process, read_origin(fields))
+        process, origin, installation = read_run_id(fields), read_origin(fields), self._get_installation()
+        self._run_id, is_guest = await self._life.look(send, process, origin, installation, bool(self._guest_index))
         await self._check_process(send, process)
-        if installation := self._get_installation():
-            self._guest_index = await claim_index(send, installation, self._guest_index)
+        if is_guest:
+            self._guest_index = name_guest_index(installation)
         if self._proven != process and await probe_scripts(send):
             self._proven = process
 

@@ -8,22 +8,20 @@ other is a guest with `cqs:vesting:<id>`, and stays one for as long as any of it
 from __future__ import annotations
 
 from cqs.cache.redis import keys
-from cqs.cache.redis.connection import Send
-from cqs.cache.redis.incarnation import KEPT_MS
-from cqs.cache.redis.script import Script
 
-_CLAIM = Script(
-    """
-local was_guest = redis.call('DEL', KEYS[2]) == 1 or ARGV[2] == '1' -- After a DEL, even a full server allows the SET.
-local is_guest = was_guest or (redis.call('GET', KEYS[1]) or ARGV[1]) ~= ARGV[1]
-redis.call('SET', KEYS[is_guest and 2 or 1], ARGV[1], 'PX', ARGV[3])
-return is_guest and 1 or 0
+CLAIM_INDEX = """
+local function claim_index(owner_key, guest_key, installation, was_guest, kept_ms)
+  if installation == '' then return 0 end
+  was_guest = redis.call('DEL', guest_key) == 1 or was_guest -- After a DEL, even a full server allows the SET.
+  local is_guest = was_guest or (redis.call('GET', owner_key) or installation) ~= installation
+  redis.call('SET', is_guest and guest_key or owner_key, installation, 'PX', kept_ms)
+  return is_guest and 1 or 0
+end
 """
-)
+"""A Lua function that claims an index for `kept_ms`, and returns 1 for a guest. It runs within the regular check of the
+server (`cqs.cache.redis.incarnation`), and so costs no request of its own."""
 
 
-async def claim_index(send: Send, installation: bytes, before: bytes) -> bytes:
-    """Returns the key of a guest's index, or b"" for the first installation. `before` is the last result. The call must
-    be repeated within KEPT_MS. Raises CacheUnavailable."""
-    words = keys.OWNER, keys.GUEST + installation, installation, int(bool(before)), KEPT_MS
-    return b"%b:%b" % (keys.VESTING, installation) if await send(b"EVAL", _CLAIM.text, 2, *words) else b""
+def name_guest_index(installation: bytes) -> bytes:
+    """Returns the key of a guest's vesting index."""
+    return b"%b:%b" % (keys.VESTING, installation)
