@@ -1,8 +1,6 @@
-"""The layout of the audit's time line, and the report's section, which needs no Spark."""
+"""The layout of the audit's time line."""
 
 from __future__ import annotations
-
-import re
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,8 +8,7 @@ from msgspec.structs import replace
 
 from cqs.statement import WINDOW_MS, Statement, Window
 from cqs.timeline import COLUMNS_MAX, lay_out, select_all, select_period
-from spark_jobs.report.timeline import render_timeline
-from tests.statements import DAY_MS, HOUR_MS, LOST_ID, NOON_MS, build_minute, build_month
+from tests.statements import DAY_MS, HOUR_MS, NOON_MS, build_minute, build_month
 
 MONTH = build_month()
 
@@ -53,18 +50,3 @@ def test_time_without_a_window_is_idle_only_if_it_is_accounted_for():
     columns = lay_out(statement, select_period(statement, statement.from_ms, NOON_MS + WINDOW_MS))
 
     assert [one.period.verdict for one in columns] == ["idle", "pending"]
-
-
-def test_the_report_links_each_column_to_its_messages():
-    html = render_timeline(MONTH)
-    periods = dict(part.split('"', 1) for part in html.split('<div class="period" id="')[1:])
-    [violated] = re.findall(r'class="violated" href="#([^"]+)', html)
-    *_, latest = periods.values()
-
-    assert re.findall(r'href="#([^"]+)', html) == list(periods)
-    assert LOST_ID in periods[violated] and "&lt;b&gt;not in" in periods[violated] and "is cut" not in periods[violated]
-    assert "▲2 the loss of redis-1, 2027-01-01 11:40 UTC" in latest and "is cut" in latest
-
-
-def test_a_statement_of_no_time_has_no_section():
-    assert render_timeline(Statement(text="", from_ms=0, until_ms=0)) == ""
