@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import time
+from unittest.mock import Mock
 
 import pytest
 
@@ -76,3 +77,15 @@ async def test_a_consumer_in_a_program_lets_its_leases_run_out(app, client, monk
     with pytest.raises(RuntimeError, match="event loop was stuck"):
         await asyncio.wait_for(app.build_consumer(lease=1).run(), 120)
     assert others[0]["Attributes"]["ApproximateReceiveCount"] == "2"
+
+
+async def test_the_time_that_a_handler_was_allowed_to_block_does_not_count_once_it_has_ended():
+    lease = Mock(failed=None, started_s=time.monotonic(), handler=Mock(is_async=True, timeout=1_000))
+    allowed, tick, on_blocked = 2 * watchdog.BLOCKED_S, Mock(side_effect=[False] * 1_000), Mock()
+    watcher = watchdog.Watchdog(lambda: [lease] if tick.call_count <= allowed else [], on_blocked)
+    watcher._stopped.wait = tick
+
+    watcher._watch()  # On the loop, which therefore never turns.
+
+    on_blocked.assert_called_once()
+    assert tick.call_count == allowed + 1 + watchdog.BLOCKED_S + 1

@@ -40,17 +40,27 @@ class Watchdog:
         self._stopped.set()
 
     def _watch(self) -> None:
-        place, unmoved_s = None, 0
+        """Counts the seconds since the loop last turned, or since a handler that was allowed to block it ended:
+
+        the loop        a handler blocks it, as it may ──► ends ─────────────────────────────────► turns
+        this thread     counts past BLOCKED_S                    a tick: no handler may block;
+                                                                 without a new count, "stuck"
+        """
+        place, unmoved_s, allowed = None, 0, set[Lease]()
         while not self._stopped.wait(1):
             self._blocked_s += 1
             if self._blocked_s == 1:
-                unmoved_s = 0
+                unmoved_s, allowed = 0, set()
                 with suppress(RuntimeError):  # the loop has ended
                     self._loop.call_soon_threadsafe(self._note_turn)
                 continue
             before, place = place, self._find_place()
             unmoved_s = unmoved_s + 1 if place == before else 0
-            if self._blocked_s > BLOCKED_S and not any(_may_block(one, unmoved_s) for one in self._list_running()):
+            running = self._list_running()
+            if not allowed.issubset(running):
+                self._blocked_s = 0
+            allowed = {one for one in running if _may_block(one, unmoved_s)}
+            if self._blocked_s > BLOCKED_S and not allowed:
                 self._on_blocked()
                 return
 
