@@ -19,12 +19,13 @@ SUPERUSER = "cassandra"
 
 LOGIN = (
     "authenticator: PasswordAuthenticator",
-    "auth_read_consistency_level: ONE",
+    "auth_read_consistency_level: LOCAL_ONE",
     "auth_write_consistency_level: ALL",
     "roles_validity: 1d",
     "credentials_validity: 1d",
 )
-"""Every node has a copy of the roles, so that one may log in while others are down."""
+"""Every node has a copy of the roles, so that one may log in while others are down. Like Cassandra's default, the
+read is local: at ONE, a login can wait seconds for a data centre that has just died."""
 PERMISSIONS = ("authorizer: CassandraAuthorizer", "permissions_validity: 1d", "permissions_update_interval: 2s")
 STATEMENTS = (
     "partition_keys_in_select_fail_threshold: 20",
