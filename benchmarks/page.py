@@ -88,8 +88,9 @@ programs. Run a module as `python -m benchmarks.NAME`; its `--help` gives the me
 
 We lose in throughput and fan-out, and miss the 10 ms with three Cassandra nodes or under more load. There, the clients
 and all servers compete for two cores. We also have more duplicates, in a run with kills.
-At 100 messages a second, one Cassandra node uses 34 % of a core, and each API node 18 %. By `py-spy record --gil`, the
-store takes about 30 % of an API node's time, the API and the cache 20 % each, and no function over 8 %.
+At 100 messages a second without empty receives (`cqs-10`), one Cassandra node uses 34 % of a core, and each API node
+18 %. By `py-spy record --gil`, the store takes about 30 % of an API node's time, the API and the cache 20 % each, and
+no function over 8 %.
 
 This is the CQS paper's table with one warm Cassandra node, and the paper's figures in brackets. The last column has the
 median milliseconds of a send, a receive and a delete. [paper.json](../../benchmarks/results/paper.json) also has three
