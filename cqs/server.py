@@ -197,7 +197,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.activity.run,
         partial(revisibility.run, engine),
         coherence.repair.run,
-        coherence.fallback.run,
+        coherence.lease_expiry.run,
         partial(move_runner.run, engine),
         partial(reconciliation.run, engine),
         partial(reload_identities, engine),

@@ -41,6 +41,7 @@ from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.handoff import Handoff
 from cqs.coherence.recovery.lease_copies import LeaseCopies
+from cqs.coherence.recovery.lease_expiry import LeaseExpiry
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
@@ -219,6 +220,14 @@ class Coherence:
             epochs=self.epochs,
             windows=self.windows,
             dirty=self.dirty,
+        )
+        self.lease_expiry = LeaseExpiry(
+            clock=clock,
+            store=store,
+            registry=registry,
+            marks=self.marks,
+            leases=self.fallback_leases,
+            repair=self.repair,
         )
         self.handoff = Handoff(
             clock=clock,

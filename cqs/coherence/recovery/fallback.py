@@ -77,7 +77,6 @@ from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease, Store, Stored
 from cqs.util.aio import run_until
 
-EXPIRY_S = 60.0
 RIVALS_S_MAX = 0.25
 CACHE_POLL_S = 0.1
 CHOOSE_S = 2.0
@@ -109,12 +108,6 @@ class Fallback:
 
     def __post_init__(self) -> None:
         self.hints = Hints()
-
-    async def run(self) -> None:
-        """Forgets expired leases every EXPIRY_S, for ever."""
-        while True:
-            await self.clock.sleep(EXPIRY_S)
-            self.leases.expire(self.clock.now_ms())
 
     async def take(self, queue: Queue, count_max: int, visibility_ms: int, may_give_up: bool) -> Held | None:
         """Takes up to `count_max` messages from the store, hidden from every node that reads leases there. After an

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cqs.cache.interface import Entry, Residency
-from cqs.coherence.recovery.fallback import EXPIRY_S
+from cqs.coherence.recovery.lease_expiry import EXPIRY_MS
 from cqs.errors import CacheUnavailable, InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.receipt import first_receive_number
@@ -445,10 +445,10 @@ async def test_expired_leases_are_forgotten_though_nobody_receives_from_the_queu
         await bench.send(queue, "one")
         assert await bench.receive(queue)
     began_ms = bench.clock.now_ms()
-    expiring = asyncio.create_task(bench.engine.coherence.fallback.run())
+    expiring = asyncio.create_task(bench.engine.coherence.lease_expiry.run())
     await asyncio.sleep(0)
 
-    bench.clock.advance_ms(int(EXPIRY_S * 1_000))
+    bench.clock.advance_ms(EXPIRY_MS)
     await asyncio.sleep(0)
 
     expiring.cancel()
