@@ -148,21 +148,28 @@ def back_up(nodes: list[Node], backup: Path) -> None:
 
 
 def restore(cluster: Cluster, nodes: list[Node], backup: Path) -> None:
-    (apply, reseal), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
+    (apply, check, reseal), (load,) = read_commands("Restore", "cqs "), read_commands("Restore")
     cluster.apis[0].stop()
     config = backup / "cqs.toml"
     config.write_text(f'cassandra = ["{nodes[0].address}"]\ncassandra_port = {nodes[0].port}')
-    apply[apply.index("/etc/cqs.toml")] = reseal[reseal.index("/etc/cqs.toml")] = str(config)
+    for command in (apply, check, reseal):
+        command[command.index("/etc/cqs.toml")] = str(config)
     subprocess.run([sys.executable, "-m", "cqs", *apply], check=True, timeout=WAIT_S)
     with connect(nodes[0]) as session:
         for table in session.cluster.metadata.keyspaces["cqs"].tables:
             session.execute(f"TRUNCATE {table}")
+    empty = subprocess.run(
+        [sys.executable, "-m", "cqs", *check], capture_output=True, text=True, timeout=WAIT_S, check=False
+    )
+    assert empty.returncode
+    assert "schema" in empty.stderr
     for node in nodes:
         for folder in (backup / node.address / "cqs").iterdir():
             if folder.name != "low_water_marks" and any(folder.glob("*-Data.db")):
                 names = {"TABLE": folder.name, "/backup/cqs/TABLE": str(folder)}
                 node.run_nodetool(*(names.get(word, word) for word in load))
     repair(nodes)
+    subprocess.run([sys.executable, "-m", "cqs", *check], check=True, timeout=WAIT_S)
     with redis.Redis.from_url(cluster.redises[0].url) as server:
         server.set("cqs:origin", "restored")
     subprocess.run([sys.executable, "-m", "cqs", *reseal, "--data-dir", backup], check=True, timeout=WAIT_S)
