@@ -1,5 +1,5 @@
 """A real Redis for a test or the session, on a private Unix socket. The launcher itself is
-`deploy.cluster.redis_process`. When Redis is stopped, every key of CQS must have an expiry."""
+`deploy.cluster.redis_process`. When Redis is stopped, every key of CQS must have an expiry, or await a sweep."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from redis.retry import Retry
 from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.connector import RedisCacheServer
+from cqs.cache.redis.keys import EXPIRIES, SHARD_KEYS
 from cqs.cache.redis.server import LOOK_S, RedisServer
 from cqs.cache.redis.url import Address
 from cqs.cache.redis.wakeups import RedisWakeups
@@ -40,9 +41,17 @@ class RedisProcess(redis_process.RedisProcess):
         options = {"unix_socket_path": self.path} if self.path else {"host": "127.0.0.1", "port": self.port}
         with redis.Redis(socket_timeout=_ANSWER_S_MAX, retry=Retry(NoBackoff(), 0), **options) as admin:
             try:
-                return [key for key in admin.scan_iter("cqs:*", 1_000) if admin.pttl(key) == _NO_EXPIRY]
+                return [key for key in admin.scan_iter("cqs:*", 1_000) if not will_end(admin, key)]
             except redis.RedisError:
                 return []
+
+
+def will_end(admin: redis.Redis, key: bytes) -> bool:
+    """Returns whether Redis or a sweep will remove the key."""
+    if admin.pttl(key) != _NO_EXPIRY or key == EXPIRIES:
+        return True
+    tag, _, name = key.partition(b"}:")
+    return admin.zscore(EXPIRIES, tag + b"}:state" if name.decode() in SHARD_KEYS else key) is not None
 
 
 def session() -> Iterator[RedisProcess]:

@@ -85,7 +85,6 @@ class CacheServers:
         wanted = config.backends
         self.spawned = PrivateRedis().watched() if _SPAWN in wanted.redis else None
         self.is_redis = bool(wanted.redis)
-        self._can_move_queues = bool(wanted.cassandra)
         try:
             self.router = _build_router(config, self.spawned, clock, rng) if wanted.redis else None
         except CqsError:
@@ -98,21 +97,14 @@ class CacheServers:
         )
 
     async def start(self, store: Store) -> None:
-        """Connects to the Redis servers, if there are any. An unreachable server is retried in the background; its
-        queues are served from the store meanwhile. Raises CannotStart if a server's settings rule it out, and its
-        queues can't move to another."""
+        """Connects to the Redis servers, if there are any. A server that is unreachable or unfit is retried in the
+        background; its queues are served from the store meanwhile."""
         if self.router is None:
             return
-        from cqs.cache.redis.health import is_misconfigured
-
         connector = cast("RedisConnector", self.router.connector)
         connector.installation = blake2b(await store.secret(), digest_size=8, person=b"redis").hexdigest().encode()
         await self.router.start()
-        reports = await self.reports()
-        unusable = [server for server, report in reports.items() if any(map(is_misconfigured, report.problems))]
-        if unusable and (len(unusable) == len(reports) or not self._can_move_queues):
-            raise CannotStart(f"Redis {unusable[0]}: {reports[unusable[0]].problems[0]}")
-        for server, report in reports.items():
+        for server, report in (await self.reports()).items():
             for problem in report.problems:
                 _log.warning("redis_not_in_order", server=server, problem=problem)
 

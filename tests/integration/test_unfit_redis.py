@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-import random
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import pytest
 import redis
 
-from cqs.clock import SystemClock
-from cqs.config.settings import Backends, Config
-from cqs.errors import CannotStart
-from cqs.runtime.backends import CacheServers
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
+from tests.compat.pool_sample import check_pool, write_pool
+from tests.compat.server import Server
+from tests.compat.shard_sample import check_shards, write_shards
+from tests.compat.topic_sample import check_topics, write_topics
+from tests.contract.redis.test_eviction import flood
+from tests.contract.redis.world import admin_of
 from tests.integration.doctor_case import doctor
 from tests.integration.process import refused, serving
 from tests.needs import needs
@@ -56,13 +55,21 @@ def without_scripts(_: Path) -> Iterator[str]:
         yield process.url
 
 
+@contextmanager
+def evicting_any_key(_: Path) -> Iterator[str]:
+    with RedisProcess("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru") as process:
+        yield process.url
+
+
 @pytest.mark.parametrize(
     ("start", "words"),
     [
         (as_sentinel, "it is a Sentinel"),
         (without_scripts, "the user lacks permissions"),
+        (in_cluster_mode, "it runs in cluster mode"),
+        (evicting_any_key, "maxmemory-policy is allkeys-lru"),
     ],
-    ids=["Sentinel", "no scripts"],
+    ids=["Sentinel", "no scripts", "cluster mode", "allkeys"],
 )
 def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str) -> None:
     with start(tmp_path) as url:
@@ -83,33 +90,25 @@ def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str
     assert f'cqs_trouble{{reason="{trouble}"}} 1.0' in metrics
 
 
-async def connect_as_a_cluster(*urls):
-    config = Config(backends=Backends(cassandra=("127.0.0.1",), redis=urls))
-    servers = CacheServers(config, SystemClock(), random.Random())
-    try:
-        await servers.start(AsyncMock(secret=AsyncMock(return_value=b"secret")))
-    finally:
-        await servers.close()
+@pytest.mark.extended
+def test_every_kind_of_queue_is_served_while_another_applications_keys_are_evicted(tmp_path):
+    with (
+        RedisProcess("--maxmemory", "16mb", "--maxmemory-policy", "volatile-lru") as process,
+        admin_of(process) as admin,
+    ):
+        flood(admin)
+        told = doctor("--data-dir", str(tmp_path / "data"), "--redis", process.url, "--redis-memory", "8MB")
+        assert [level for level, _ in told.about("redis")] == ["ok"]
+        with Server(tmp_path / "server", {"redis": process.url}) as server:
+            pool, shards, topics = write_pool(server, "jobs"), write_shards(server), write_topics(server)
 
+            flood(admin)
 
-@contextmanager
-def evicting(_):
-    with RedisProcess("--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru") as process:
-        yield process.url
-
-
-@pytest.mark.parametrize(
-    ("start", "words"), [(in_cluster_mode, "cluster mode disabled"), (evicting, "parameter group")]
-)
-def test_a_node_starts_only_if_its_queues_can_ever_be_served(tmp_path, start, words):
-    with start(tmp_path) as url, RedisProcess() as other:
-        flags = "--data-dir", str(tmp_path / "data"), "--redis", other.url, "--redis", url
-        code, told = refused("--port", "0", *flags)
-        asyncio.run(connect_as_a_cluster(url, other.url))
-        with pytest.raises(CannotStart, match=words):
-            asyncio.run(connect_as_a_cluster(url))
-
-    assert code == 1 and words in told and "CONFIG SET" not in told
+            check_pool(server, "jobs", pool)
+            check_shards(server, shards)
+            check_topics(server, topics)
+            assert "degraded" not in server.request("GET", "/ready").text
+            assert max(map(admin.pttl, admin.keys("cqs:*"))) == -1
 
 
 @needs("openssl")

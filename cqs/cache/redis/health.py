@@ -3,7 +3,8 @@ probe message (`cqs.cache.redis.probe`). The table says which servers are used:
 
 a Sentinel, or cluster mode   never: the first holds no data, and the second refuses scripts with keys of two slots
 a replica                     never: what it has not replicated would be lost silently
-may evict keys                never: messages would vanish one by one
+may evict any key             never: messages would vanish one by one
+evicts keys with an expiry    yes: the keys of CQS have none there (`cqs.cache.redis.expiry`)
 older than 6.2                no: scripts need its commands
 full (maxmemory)              yes: it refuses whole puts, the store has those messages, and existing ones are served
 writes to disk                yes, but it wastes time: data it restores has another run id, and counts as absent
@@ -18,7 +19,8 @@ from typing import cast
 
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.probe import probe_scripts
-from cqs.cache.redis.replies import ConnectionLost, Reply, in_words
+from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
+from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.subscriber import subscribe
 from cqs.cache.redis.url import SENTINEL_FORM, Address
 from cqs.clock import Clock
@@ -29,10 +31,11 @@ RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
 """The share of `maxmemory` from which a server counts as short of memory."""
 PROBE_S_MAX = 5.0
-_CLUSTERED, _EVICTS = "it runs in cluster mode", "so it may evict messages and is not used"
+SAMPLED_KEYS = 200
+_EVICTABLE = read_text("evictable")
 NO_EVICTION = (
-    "set maxmemory-policy to noeviction: in redis.conf, ElastiCache's parameter group, Memorystore's Redis "
-    "configuration, Azure's advanced settings or Redis Cloud's data eviction policy"
+    "set maxmemory-policy to noeviction or volatile-lru: in redis.conf, ElastiCache's parameter group, Memorystore's "
+    "Redis configuration, Azure's advanced settings or Redis Cloud's data eviction policy"
 )
 _NO_CLUSTER = (
     "use separate servers, since CQS spreads the queues itself: cluster-enabled no, ElastiCache with cluster mode "
@@ -72,7 +75,7 @@ def check_fit(fields: dict[str, str]) -> None:
     if mode == "sentinel":
         raise Unfit("it is a Sentinel, which holds no data", f"write {SENTINEL_FORM}")
     if mode == "cluster" or fields.get("cluster_enabled") == "1":
-        raise Unfit(_CLUSTERED, _NO_CLUSTER)
+        raise Unfit("it runs in cluster mode", _NO_CLUSTER)
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
         raise Unfit(f"it is Redis {version}", "use 6.2 or newer, or Valkey")
     if require_field(fields, "role") != "master":
@@ -80,14 +83,44 @@ def check_fit(fields: dict[str, str]) -> None:
             "it is a replica, and writes not yet replicated would be lost silently",
             "give the address of its master, or run REPLICAOF NO ONE on it",
         )
-    policy = fields.get("maxmemory_policy", "noeviction")
-    if fields.get("maxmemory") != "0" and policy != "noeviction":
-        raise Unfit(f"maxmemory-policy is {policy}, {_EVICTS}", NO_EVICTION)
+    if may_evict_any_key(fields):
+        policy = _read_policy(fields)
+        raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages and is not used", NO_EVICTION)
 
 
-def is_misconfigured(problem: str) -> bool:
-    """Returns whether this problem of a server's report lasts until an operator changes the server's settings."""
-    return _CLUSTERED in problem or _EVICTS in problem
+def _read_policy(fields: Mapping[str, str]) -> str:
+    """Returns the eviction policy in effect: a server without a memory limit evicts nothing."""
+    return "noeviction" if fields.get("maxmemory") == "0" else fields.get("maxmemory_policy", "noeviction")
+
+
+def is_volatile(fields: Mapping[str, str]) -> bool:
+    """Returns whether the server may evict keys, but only those with an expiry."""
+    return _read_policy(fields).startswith("volatile-")
+
+
+def may_evict_any_key(fields: Mapping[str, str]) -> bool:
+    return _read_policy(fields) != "noeviction" and not is_volatile(fields)
+
+
+def _count_evictable(fields: Mapping[str, str]) -> dict[str, int]:
+    """Returns how many keys a volatile server may evict, for each database that has any. While there are some, it takes
+    writes even at its limit."""
+    names = [name for name in fields if name.removeprefix("db").isdigit()] if is_volatile(fields) else []
+    return {name.removeprefix("db"): count for name in names if (count := _read_count(fields[name], "expires"))}
+
+
+async def deduct_evictable(send: Send, fields: dict[str, str]) -> dict[str, str]:
+    """Returns the fields with `used_memory` less an estimate of what the server would evict to make room, since another
+    application's cache keeps it at its limit. Deducts nothing if it refuses to tell. Raises CacheUnavailable."""
+    counts = _count_evictable(fields)
+    if not counts:
+        return fields
+    words = [word for pair in counts.items() for word in (*pair, max(1, SAMPLED_KEYS // len(counts)))]
+    try:
+        evictable = cast(int, await send(b"EVAL", _EVICTABLE, 0, *words))
+    except Refused:
+        return fields
+    return fields | {"used_memory": str(max(0, int(require_field(fields, "used_memory")) - evictable))}
 
 
 def read_memory_max(fields: Mapping[str, str]) -> int:
@@ -96,14 +129,16 @@ def read_memory_max(fields: Mapping[str, str]) -> int:
 
 
 def read_origin(fields: Mapping[str, str]) -> str:
-    """Returns a text that changes when the server has restarted, has been a replica, or has evicted a key."""
-    return " ".join(fields.get(name, "") for name in ("run_id", "master_replid", "evicted_keys"))
+    """Returns a text that changes when the server has restarted, has been a replica, or may have evicted a key of
+    CQS, and when it begins or ceases to be volatile."""
+    evicted = "volatile" if is_volatile(fields) else fields.get("evicted_keys", "")
+    return " ".join((fields.get("run_id", ""), fields.get("master_replid", ""), evicted))
 
 
 def why_full(fields: dict[str, str]) -> str:
     """Returns why new messages are kept only in the store, in words, or "" if the cache takes them."""
     memory_max, used = read_memory_max(fields), int(require_field(fields, "used_memory"))
-    if not memory_max or used < memory_max:
+    if not memory_max or used < memory_max or _count_evictable(fields):
         return ""
     return (
         f"it is full ({used >> 20} of {memory_max >> 20} MiB): new messages are served from the store; raise maxmemory"
@@ -113,7 +148,7 @@ def why_full(fields: dict[str, str]) -> str:
 def is_short(fields: dict[str, str]) -> bool:
     """Returns whether the server is full, or will be soon."""
     memory_max = read_memory_max(fields)
-    return 0 < SHORT_SHARE * memory_max <= int(require_field(fields, "used_memory"))
+    return 0 < SHORT_SHARE * memory_max <= int(require_field(fields, "used_memory")) and not _count_evictable(fields)
 
 
 async def read_save_points(send: Send) -> str | None:
@@ -134,8 +169,12 @@ def has_append_only_file(fields: Mapping[str, str]) -> bool:
 
 def count_keys(fields: dict[str, str], database: int) -> int:
     """Returns how many keys the database holds; INFO leaves out empty databases."""
-    counted = dict(part.split("=", 1) for part in fields.get(f"db{database}", "").split(",") if "=" in part)
-    return int(counted.get("keys", 0))
+    return _read_count(fields.get(f"db{database}", ""), "keys")
+
+
+def _read_count(line: str, name: str) -> int:
+    """Returns one number of a database's line in INFO, such as `keys=3,expires=1`."""
+    return int(dict(part.split("=", 1) for part in line.split(",") if "=" in part).get(name, 0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +201,8 @@ async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResul
             raise CacheUnavailable(f"Redis {address}: {link.reason}")
         info = parse_info(await link.call(b"INFO"))
         check_fit(info)
-        is_tried = await probe_scripts(link.call)
+        info = await deduct_evictable(link.call, info)
+        is_tried = await probe_scripts(link.call, is_volatile(info))
         before_ms = clock.now_ms()
         seconds, micros = cast("list[bytes]", await link.call(b"TIME"))
         middle_ms = (before_ms + clock.now_ms()) / 2

@@ -22,6 +22,10 @@ origin of the data (`read_origin`), and the first node that finds another origin
 
     R1, master ──► replica of R2, which lagged: older data, with R1's mark ──► master: another replication id
 
+Where evictions are normal (`cqs.cache.redis.expiry`), their count is no part of the origin. A node that finds a policy
+that may evict any key then overwrites the origin, and a missing origin counts as another. Such a policy goes unnoticed
+only if it is set and taken back within KEPT_MS, while no node checks the server.
+
 An incarnation is a run id plus a mark. As long as a server has never been out of sight it is the run id alone, as older
 nodes compute it.
 """
@@ -36,8 +40,10 @@ from typing import cast
 
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Send
+from cqs.cache.redis.expiry import name_incarnation
 from cqs.cache.redis.health import RUN_ID_LENGTH
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.sharing import CLAIM_INDEX
 
 KEPT_MS = 20_000
@@ -48,11 +54,12 @@ SEEN_MS = 2_000
 LEFT_MAX = 16
 _UNMARKED = "-"
 _LOOK = Script(
-    CLAIM_INDEX
+    read_text("server_keys")
+    + CLAIM_INDEX
     + """
-local known = redis.call('GET', KEYS[1])
-local mark = known
-if known and redis.call('PTTL', KEYS[1]) < tonumber(ARGV[4]) then
+local is_swept = ARGV[10] == '1'
+local mark, left_ms = read_key(KEYS[1])
+if mark and left_ms < tonumber(ARGV[4]) then
   mark = ARGV[1]
 end
 if not mark and redis.call('DBSIZE') == 0 then
@@ -61,20 +68,22 @@ end
 if not mark or mark == ARGV[2] then
   mark = ARGV[1]
 end
-local origin = redis.call('GET', KEYS[2]) or ARGV[6]
+local origin = read_key(KEYS[2]) or (is_swept and 'missing' or ARGV[6])
 if origin ~= '' and origin ~= ARGV[5] then
   mark = ARGV[7]
 end
-if mark == known then
-  redis.call('PEXPIRE', KEYS[1], ARGV[3])
-else
-  redis.call('DEL', KEYS[1])
-  redis.call('SET', KEYS[1], mark, 'PX', ARGV[3])
-end
-redis.call('SET', KEYS[2], ARGV[5], 'PX', ARGV[3])
-return {mark, claim_index(KEYS[3], KEYS[4], ARGV[8], ARGV[9] == '1', ARGV[3])}
+write_key(KEYS[1], mark, ARGV[3], is_swept)
+write_key(KEYS[2], ARGV[5], ARGV[3], is_swept)
+local is_guest = claim_index(KEYS[3], KEYS[4], ARGV[8], ARGV[9] == '1', ARGV[3], is_swept)
+local overdue = redis.call('EXISTS', EXPIRIES) == 1 and redis.call('ZCOUNT', EXPIRIES, '-inf', clock_ms) or 0
+return {mark, is_guest, overdue}
 """
 )
+
+
+async def end_incarnation(send: Send) -> None:
+    """Makes the next node that looks distrust the server's data. Creates no key. Raises CacheUnavailable."""
+    await send(b"SET", keys.ORIGIN, b"ended", b"XX", b"KEEPTTL")
 
 
 class Incarnation:
@@ -88,6 +97,8 @@ class Incarnation:
         self._run_id, self._origin, self._mark = "", "", _UNMARKED
         self._left: dict[str, str] = {}
         """The marks of the run ids this node has left for others."""
+        self.overdue_keys = 0
+        """How many keys waited for a sweep at the last look."""
 
     def new_mark(self) -> str:
         return f"{self._rng.getrandbits(64):016x}"
@@ -100,7 +111,7 @@ class Incarnation:
         self._ticked_s = now_s
 
     async def look(
-        self, send: Send, run_id: str, origin: str, installation: bytes, was_guest: bool
+        self, send: Send, run_id: str, origin: str, installation: bytes, was_guest: bool, is_swept: bool
     ) -> tuple[bytes, bool]:
         """Returns the name of the current incarnation of the server with this run id, from now on the same for all
         nodes that look, and whether the installation is a guest there (`cqs.cache.redis.sharing`). Raises
@@ -113,13 +124,14 @@ class Incarnation:
         last_origin = self._origin if run_id == self._run_id else ""
         names = (keys.LIFE, keys.ORIGIN, keys.OWNER, keys.GUEST + installation)
         words = (mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark(), installation, int(was_guest))
-        found, is_guest = cast("tuple[bytes, int]", await send(b"EVAL", _LOOK.text, len(names), *names, *words))
+        reply = await send(b"EVAL", _LOOK.text, len(names), *names, *words, int(is_swept))
+        found, is_guest, self.overdue_keys = cast("tuple[bytes, int, int]", reply)
         self._was_suspended &= not is_doubtful
         if self._run_id and run_id != self._run_id:
             self._leave()
         self._run_id, self._origin, self._mark = run_id, origin, found.decode()
         self._left.pop(run_id, None)
-        return self._build_name(run_id), bool(is_guest)
+        return name_incarnation(self._build_name(run_id), is_swept), bool(is_guest)
 
     def _build_name(self, run_id: str) -> bytes:
         if self._mark == _UNMARKED:

@@ -3,12 +3,13 @@
     cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
     cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
+    cqs:expiries   cqs:vesting[:<id>]:swept         on a server that may evict keys, see `expiry`
 
 The term is a number that changes whenever the shard moves to another server. The vesting index orders shards by their
 next timed work, such as the end of a delay.
 
 Scripts get the shard's `state` key and derive the others from it. Redis Cluster is out of scope: the vesting index is
-one key for all shards of a server. Every key has an expiry.
+one key for all shards of a server. Every key has an expiry, or else a time in `cqs:expiries`.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ NUMBER = b"cqs:number"
 LIFE = b"cqs:life"
 ORIGIN = b"cqs:origin"
 OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
-SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER)
+EXPIRIES, SWEPT_VESTING = b"cqs:expiries", b"cqs:vesting:swept"
+SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, EXPIRIES, SWEPT_VESTING)
 """The keys that exist once on each server, and belong to no shard."""
 NEWS = b"cqs:news"
 """Channel that every node hears: `filled <shard>`, `ended <queue uid>`."""

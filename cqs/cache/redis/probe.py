@@ -15,6 +15,7 @@ from typing import cast
 from cqs.cache.interface import Counts, Entry, Outcome, TakeRequest
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.connection import Send
+from cqs.cache.redis.expiry import name_incarnation
 from cqs.cache.redis.replies import NoRoom, Refused, Reply
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import all_scripts
@@ -27,14 +28,15 @@ FAILS = "it fails the probe message"
 _HOUR_MS = 3_600_000
 
 
-async def probe_scripts(send: Send) -> bool:
+async def probe_scripts(send: Send, is_swept: bool = False) -> bool:
     """Loads the scripts, and tries them. Returns False if the server is too full or too busy to tell. Raises
-    CacheUnavailable with the reason if it fails, or ConnectionLost."""
+    CacheUnavailable with the reason if it fails, or ConnectionLost. For `is_swept`, see `cqs.cache.redis.expiry`."""
     try:
         await _load_scripts(send)
         now_ms = int(cast("list[bytes]", await send(b"TIME"))[0]) * 1_000
         kinds = ((False, None), (True, None), (False, Pool()))
-        ends = await asyncio.gather(*(_try_shard(send, now_ms, *kind) for kind in kinds), return_exceptions=True)
+        tries = (_try_shard(send, now_ms, is_swept, *kind) for kind in kinds)
+        ends = await asyncio.gather(*tries, return_exceptions=True)
         for end in filter(None, ends):
             raise end
     except NoRoom:
@@ -55,12 +57,12 @@ async def _load_scripts(send: Send) -> None:
             await send(b"SCRIPT", b"LOAD", script.text)
 
 
-async def _try_shard(send: Send, now_ms: int, is_fifo: bool, pool: Pool | None) -> None:
+async def _try_shard(send: Send, now_ms: int, is_swept: bool, is_fifo: bool, pool: Pool | None) -> None:
     """Passes a probe message through a new shard of this kind. The shard is dropped as the leftover of another
     incarnation, which writes no key of the server. That is tried first, so that nothing is made that can't be
     removed."""
     rng = random.Random()
-    cache, cleaner = (RedisCache(_Runner(send, run_id), rng) for run_id in (b"0", b"1"))
+    cache, cleaner = (RedisCache(_Runner(send, name_incarnation(name, is_swept)), rng) for name in (b"0", b"1"))
     shard = Shard(rng.getrandbits(64), is_fifo)
     await cleaner.drop(shard)
     try:

@@ -30,10 +30,14 @@ from cqs.cache.interface import ServerReport
 from cqs.cache.overflow import CAPACITY_MIN
 from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.connection import Connection, Send
+from cqs.cache.redis.expiry import sweep
 from cqs.cache.redis.health import (
     check_fit,
     count_keys,
+    deduct_evictable,
     is_short,
+    is_volatile,
+    may_evict_any_key,
     parse_info,
     read_memory_max,
     read_origin,
@@ -41,7 +45,7 @@ from cqs.cache.redis.health import (
     require_field,
     why_full,
 )
-from cqs.cache.redis.incarnation import KEPT_MS, Incarnation
+from cqs.cache.redis.incarnation import Incarnation, end_incarnation
 from cqs.cache.redis.keys import LIFE
 from cqs.cache.redis.probe import probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, in_words
@@ -197,7 +201,7 @@ class RedisServer:
         try:
             fields = parse_info(await self.link.call(b"INFO"))
             check_fit(fields)
-            self._note_memory(fields)
+            self._note_memory(await deduct_evictable(self.link.call, fields))
             return msgspec.structs.replace(
                 self._report(),
                 version=fields.get("redis_version", ""),
@@ -232,6 +236,8 @@ class RedisServer:
             if self.link.is_connected:
                 try:
                     await self._examine(self.link.call)
+                    if self._life.overdue_keys:
+                        await sweep(self.link.call)
                 except CacheUnavailable as error:
                     if self.link.is_connected and not isinstance(error, ConnectionLost | NoRoom):
                         self.link.give_up(in_words(error, self.address), is_refused=True)
@@ -255,14 +261,18 @@ class RedisServer:
         """Checks the server's settings, memory, incarnation and scripts. Raises CacheUnavailable when the server may
         not be used."""
         fields = parse_info(await send(b"INFO"))
+        if may_evict_any_key(fields):
+            with contextlib.suppress(CacheUnavailable):
+                await end_incarnation(send)
         check_fit(fields)
-        self._note_memory(fields)
+        self._note_memory(await deduct_evictable(send, fields))
         process, origin, installation = read_run_id(fields), read_origin(fields), self._get_installation()
-        self._run_id, is_guest = await self._life.look(send, process, origin, installation, bool(self._guest_index))
+        was_guest, is_swept = bool(self._guest_index), is_volatile(fields)
+        self._run_id, is_guest = await self._life.look(send, process, origin, installation, was_guest, is_swept)
         await self._check_process(send, process)
         if is_guest:
             self._guest_index = name_guest_index(installation)
-        if self._proven != process and await probe_scripts(send):
+        if self._proven != process and await probe_scripts(send, is_swept):
             self._proven = process
 
     def _note_memory(self, fields: dict[str, str]) -> None:
@@ -278,7 +288,7 @@ class RedisServer:
         into the wrong one. Raises CacheUnavailable."""
         self.process, doubted, self.doubted = run_id, self.doubted, ""
         if self._is_elsewhere:
-            await send(b"SET", LIFE, self._life.new_mark(), b"PX", KEPT_MS)
+            await send(b"SET", LIFE, self._life.new_mark(), b"XX", b"KEEPTTL")
         if self._is_elsewhere or doubted not in ("", run_id):
             self.link.give_up(_ELSEWHERE, is_refused=True)
             raise CacheUnavailable(_ELSEWHERE)

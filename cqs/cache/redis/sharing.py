@@ -10,11 +10,10 @@ from __future__ import annotations
 from cqs.cache.redis import keys
 
 CLAIM_INDEX = """
-local function claim_index(owner_key, guest_key, installation, was_guest, kept_ms)
+local function claim_index(owner_key, guest_key, installation, was_guest, kept_ms, is_swept)
   if installation == '' then return 0 end
-  was_guest = redis.call('DEL', guest_key) == 1 or was_guest -- After a DEL, even a full server allows the SET.
-  local is_guest = was_guest or (redis.call('GET', owner_key) or installation) ~= installation
-  redis.call('SET', is_guest and guest_key or owner_key, installation, 'PX', kept_ms)
+  local is_guest = was_guest or read_key(guest_key) or (read_key(owner_key) or installation) ~= installation
+  write_key(is_guest and guest_key or owner_key, installation, kept_ms, is_swept)
   return is_guest and 1 or 0
 end
 """

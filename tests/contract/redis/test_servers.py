@@ -134,10 +134,10 @@ class TestUnfitServers:
     async def test_server_that_begins_to_evict_is_pointed_out(self, own: RedisProcess) -> None:
         async with cache_on(server_at(own)) as cache:
             with admin_of(own) as admin:
-                admin.config_set("maxmemory-policy", "volatile-ttl")
+                admin.config_set("maxmemory-policy", "allkeys-lfu")
                 admin.config_set("maxmemory", 1 << 30)
 
-            assert "volatile-ttl" in (await cache.server.report()).problems[0]
+            assert "allkeys-lfu" in (await cache.server.report()).problems[0]
 
     async def test_server_that_writes_to_disk_has_no_problem(self) -> None:
         with RedisProcess("--save", "60", "1", "--appendonly", "yes") as saving:

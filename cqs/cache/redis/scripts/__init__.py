@@ -16,7 +16,9 @@ NAMES = (
     "scan", "browse", "lookup", "removed", "survey",
     "configure", "reserve", "postpone", "backlogs", "scan_zones",
 )  # fmt: skip
-"""The actions; the other files are included by them."""
+"""The actions."""
+UPKEEP = ("server_keys", "sweep", "evictable")
+"""The files of the regular check of a server. All others are included by these or by the actions."""
 _INCLUDE = re.compile(r"^ *-- include: (.+)$", re.MULTILINE)
 
 
@@ -24,7 +26,7 @@ _INCLUDE = re.compile(r"^ *-- include: (.+)$", re.MULTILINE)
 def load(name: str) -> Script:
     """Returns the script with this name, ready to run."""
     assert name in NAMES
-    return Script(_text(name))
+    return Script(read_text(name))
 
 
 def all_scripts() -> list[Script]:
@@ -32,6 +34,7 @@ def all_scripts() -> list[Script]:
     return [load(name) for name in NAMES]
 
 
-def _text(name: str) -> str:
+def read_text(name: str) -> str:
+    """Returns the text of a Lua file, with the files that it includes."""
     text = (files(__package__) / f"{name}.lua").read_text()
-    return _INCLUDE.sub(lambda found: "\n".join(map(_text, found[1].split())), text)
+    return _INCLUDE.sub(lambda found: "\n".join(map(read_text, found[1].split())), text)

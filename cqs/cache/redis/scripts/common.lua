@@ -22,6 +22,7 @@
 -- Keys of the server:
 --   cqs:vesting zset   "tag:kind" of each shard with work, by its time
 --   cqs:number  string the highest receive number of a dropped shard
+--   cqs:expiries zset  stands in for all expiries on a server that may evict keys, see expiries.lua
 --
 -- An address is 16 bytes, big-endian; a sequence 20 digits (0 on a standard shard); times are ms. Receive numbers are
 -- below 2^53 and travel as text, since Lua would round them when it formats them.

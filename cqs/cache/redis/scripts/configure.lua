@@ -16,7 +16,7 @@ if version <= tonumber(string.match(call('HGET', STATE, 'pool'), '^%d+')) then
   return 1
 end
 -- include: pointers
-call('PEXPIRE', STATE, math.max(1, s.expires - now)) -- a server out of memory accepts writes after this one
+call('HDEL', STATE, BLANK) -- a server out of memory accepts writes after this one
 call('HSET', STATE, 'pool', ARGV[6])
 local is_wanted, changed = { [BLANK] = true }, {}
 for i = 8, #ARGV do

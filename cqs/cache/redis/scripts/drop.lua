@@ -17,7 +17,14 @@ end
 extend_pops()
 if number then
   local floor = tonumber(call('GET', 'cqs:number') or '0')
-  call('SET', 'cqs:number', text(math.max(floor, number)), 'PX', KEEP)
+  call('SET', 'cqs:number', text(math.max(floor, number)))
+  expire('cqs:number', KEEP)
 end
 call('ZREM', VESTING, ARGV[5], string.sub(ARGV[5], 1, -2) .. 'p')
+if IS_SWEPT and #kept == 0 then
+  call('ZREM', 'cqs:expiries', STATE)
+end
+if IS_SWEPT and call('EXISTS', VESTING) == 0 then
+  call('ZREM', 'cqs:expiries', VESTING)
+end
 return 1

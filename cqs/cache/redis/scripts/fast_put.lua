@@ -59,7 +59,7 @@ if is_fifo then
       end
     end
   end
-elseif call('RPUSH', BASE .. 'list', unpack(addresses)) == count then
+elseif call('RPUSH', BASE .. 'list', unpack(addresses)) == count and #RUN <= 16 then -- see swept.lua
   call('PEXPIRE', BASE .. 'list', expires - now + AFTER_STATE_MS)
 end
 -- include: fast_notify

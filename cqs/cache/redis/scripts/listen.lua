@@ -1,11 +1,11 @@
 -- Registers the calling node for the notifications of waiters.lua.
 
--- Sets an expiry first: a server out of memory accepts other writes only after such a write.
+-- Begins with a delete: a server out of memory accepts other writes only after such a write.
 local function listen(s)
   if s.heard == NODE then
     return
   end
-  call('PEXPIRE', STATE, math.max(1, s.expires - now))
+  call('HDEL', STATE, BLANK)
   if s.heard == '-' then
     s.heard, s.is_changed = NODE, true
     return

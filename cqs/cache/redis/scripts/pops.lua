@@ -26,7 +26,11 @@ end
 
 -- Lets the records of pops outlast their leases, in a shard that is not ready.
 local function extend_pops()
-  if call('PEXPIRE', POPS, POPS_KEEP_MS) == 1 then
+  if IS_SWEPT then
+    if call('EXISTS', POPS) == 1 then
+      expire(STATE, POPS_KEEP_MS)
+    end
+  elseif call('PEXPIRE', POPS, POPS_KEEP_MS) == 1 then
     call('PEXPIRE', META, POPS_KEEP_MS)
     call('PEXPIRE', HIDDEN, POPS_KEEP_MS)
   end

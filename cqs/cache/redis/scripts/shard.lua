@@ -1,5 +1,6 @@
 -- Opens and closes a shard, and reads the records of its messages.
 
+-- include: swept
 local BASE, STATE, META, BODY, HIDDEN, DUE
 local function use(state_key)
   STATE, BASE = state_key, string.sub(state_key, 1, -6)
@@ -17,7 +18,7 @@ local function call_many(command, key, words)
   end
 end
 
--- The shard, or nil when it is absent or left over from another life of this server. `core`: if it was read already.
+-- The shard, or nil when it is absent, past its time or of another life of this server. `core`: if it was read already.
 -- The other life may be the newer one, which the caller has not noticed yet. The shard would then miss this call, so it
 -- is made absent for all nodes. Life 0 is that of probes (probe.py).
 local function open(core)
@@ -27,8 +28,8 @@ local function open(core)
   end
   local run, residency, kind, expires, delayed, retention, vesting, is_late, is_fair, heard, check =
     string.match(core, '^(%x+) (%l) (%l) (%d+) (%d+) (%d+) (%d+) (%d) (%d) (%S+) ?(%d*)$')
-  if run ~= RUN then
-    if run and run ~= '0' then
+  if run ~= RUN or (IS_SWEPT and tonumber(expires) < now) then
+    if run and string.find(run, '[^0]') then
       call('UNLINK', STATE)
     end
     return nil
@@ -67,17 +68,28 @@ local function all_keys(may_be_pool)
   return keys
 end
 
-local function expire_all(s, keep)
-  s.expires, s.is_changed = now + keep, true
-  for _, key in ipairs(all_keys(s.kind == 'p')) do
-    call('PEXPIRE', key, key == STATE and keep or keep + AFTER_STATE_MS)
+local function expire(key, ms)
+  if IS_SWEPT then
+    -- include: expiries
+    schedule_removal(key, ms)
+  else
+    call('PEXPIRE', key, ms)
   end
-  call('PEXPIRE', VESTING, 2 * KEEP)
 end
 
--- For a key that was just created.
+local function expire_all(s, keep)
+  s.expires, s.is_changed = now + keep, true
+  for _, key in ipairs(IS_SWEPT and { STATE } or all_keys(s.kind == 'p')) do
+    expire(key, key == STATE and keep or keep + AFTER_STATE_MS)
+  end
+  expire(VESTING, 2 * KEEP)
+end
+
+-- For a key of the shard that was just created.
 local function expire_with(s, key)
-  call('PEXPIRE', key, math.max(1, s.expires - now) + AFTER_STATE_MS)
+  if not IS_SWEPT then
+    call('PEXPIRE', key, math.max(1, s.expires - now) + AFTER_STATE_MS)
+  end
 end
 
 -- The shard has work at this time; an earlier time stays.
@@ -94,9 +106,8 @@ local function close(s, is_look)
     s.is_changed = true
     if s.vesting == NEVER then
       call('ZREM', VESTING, name)
-    else
-      call('ZADD', VESTING, s.vesting, name)
-      call('PEXPIRE', VESTING, 2 * KEEP)
+    elseif call('ZADD', VESTING, s.vesting, name) == 1 then
+      expire(VESTING, 2 * KEEP)
     end
   end
   if s.freed > 0 and s.heard ~= '-' then

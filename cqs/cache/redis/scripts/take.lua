@@ -84,7 +84,10 @@ local function keep_answer(received)
     words[#words + 1] = m.address .. string.rep('0', 16 - #m.number) .. m.number
   end
   local answer = table.concat(words)
-  if slot == '' then
+  if slot == '' and IS_SWEPT then
+    call('SET', BASE .. 'attempt:' .. request, answer)
+    expire(BASE .. 'attempt:' .. request, replay)
+  elseif slot == '' then
     call('SET', BASE .. 'attempt:' .. request, answer, 'PX', replay)
   else
     turn_replays(s, replays_begun)

@@ -1,4 +1,4 @@
--- include: common
+-- include: common swept
 -- How long until the first time in the vesting index, which may be too early. Opens no shard.
 -- Keys: cqs:vesting.
 -- Returns ms, or nothing when the index is empty.

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cqs.cache.redis import keys
-from cqs.cache.redis.scripts import NAMES, all_scripts, load
+from cqs.cache.redis.scripts import NAMES, UPKEEP, all_scripts, load
 from cqs.sharding.shard import Shard
 from tests.unit.sources import ROOT
 
@@ -23,7 +23,7 @@ SHARDS = st.builds(Shard, st.integers(0, 2**63 - 1), st.booleans(), st.integers(
 def test_every_file_is_a_script_or_a_part_of_one() -> None:
     parts = set().union(*INCLUDES.values())
 
-    assert FILES.keys() == parts | set(NAMES)
+    assert FILES.keys() == parts | {*NAMES, *UPKEEP}
     assert not parts & set(NAMES)
 
 
