@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import ipaddress
 import ssl
+import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -47,3 +48,17 @@ def certificate(stem: str) -> Certificate:
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(path)
     return Certificate(server, ssl.create_default_context(cadata=signed.public_bytes(pem).decode()))
+
+
+def issue(stem: Path, issuer: Path | None = None, host: str = "") -> Path:
+    """Writes `<stem>.pem` with a key and its certificate, as plain openssl commands make them, and returns its path.
+    Without `host` it is an authority, and has no key usage."""
+    path = stem.with_suffix(".pem")
+    words = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "-", "-subj", f"/CN={stem.name}"]
+    if issuer:
+        words += "-CA", str(issuer), "-CAkey", str(issuer)
+    if host:
+        words += "-addext", f"subjectAltName=DNS:{host}", "-addext", "basicConstraints=CA:FALSE"
+    path.touch(0o600)
+    path.write_bytes(subprocess.run(words, check=True, capture_output=True).stdout)
+    return path

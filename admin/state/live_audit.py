@@ -9,6 +9,7 @@ import aiohttp
 import msgspec
 
 from cqs.statement import Statement
+from cqs.util.tls import get_https_context
 
 from ..queries.statements import NUMBER_MAX, STALE_MS, parse_statement
 
@@ -76,7 +77,9 @@ async def fetch_live_audit(url: str, token: str) -> LiveAudit:
     try:
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)) as session,
-            session.get(f"{url.rstrip('/')}/figures.json", headers=headers, allow_redirects=False) as response,
+            session.get(
+                f"{url.rstrip('/')}/figures.json", headers=headers, allow_redirects=False, ssl=get_https_context()
+            ) as response,
         ):
             return await _parse_response(response)
     except (aiohttp.ClientError, OSError, ValueError):

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from cqs.client.signer import Keys
 from cqs.errors import ConfigError
+from cqs.util.tls import build_client_context
 
 _ENDPOINT_DEFAULT = "http://127.0.0.1:9324"
 _ATTEMPTS_DEFAULT = 5
@@ -175,6 +176,6 @@ def _read_zero_hop(given: bool | None, environ: Mapping[str, str]) -> bool:
 
 def _build_tls_context(ca_file: str | None) -> ssl.SSLContext:
     try:
-        return ssl.create_default_context(cafile=ca_file or None)
+        return build_client_context(ca_file or None)
     except OSError as error:
         raise ConfigError(f"AWS_CA_BUNDLE: {ca_file} has no certificates that can be used: {error}") from error

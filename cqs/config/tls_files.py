@@ -10,6 +10,7 @@ from pathlib import Path
 from cqs.config.settings import Backends
 from cqs.config.values import with_home
 from cqs.errors import ConfigError
+from cqs.util.tls import build_client_context
 
 
 def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
@@ -19,7 +20,7 @@ def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
     if not (wanted.cassandra_tls or wanted.cassandra_tls_name or authorities or files):
         return None
     try:
-        context = ssl.create_default_context(cafile=authorities)
+        context = build_client_context(authorities)
     except OSError as error:
         reason = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
         raise ConfigError(f"cassandra_tls_ca: file {authorities} can't be read: {reason}") from error

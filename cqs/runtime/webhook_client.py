@@ -28,6 +28,7 @@ from cqs.errors import ConfigError
 from cqs.service.webhooks.sender import NoAnswer
 from cqs.service.webhooks.urls import describe_refusal
 from cqs.util.allowed_hosts import AllowedHosts
+from cqs.util.tls import build_client_context, get_https_context
 
 LOOKUPS_MAX = 32
 RESPONSE_BYTES_MAX = 32 << 10
@@ -93,7 +94,7 @@ class WebhookClient:
         if is_keeping_alive not in self._sessions:
             connector = _Connector(
                 limit=0,
-                ssl=self._tls or True,
+                ssl=self._tls or get_https_context(),
                 resolver=self._resolver,
                 socket_factory=self._open_socket,
                 force_close=not is_keeping_alive,
@@ -252,7 +253,7 @@ class _Resolver(AbstractResolver):
 
 
 def _load_authorities(path: str) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = build_client_context()
     try:
         context.load_verify_locations(path)
     except OSError as error:

@@ -19,6 +19,7 @@ from cqs.trigger.mapping import Mapping, is_url
 from cqs.trigger.runtime import EXIT_S_MAX, OK, call_handler
 from cqs.util.child_process import Child
 from cqs.util.descendants import kill_group
+from cqs.util.tls import get_https_context
 
 IMPORT_S_MAX = 60
 START_S_MAX = 300
@@ -205,7 +206,8 @@ class _Url:
         import aiohttp  # slow to import, and a handler's process does not need it
 
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, force_close=True),  # a stale connection would fail a batch
+            # A stale connection would fail a batch.
+            connector=aiohttp.TCPConnector(limit=0, force_close=True, ssl=get_https_context()),
             timeout=aiohttp.ClientTimeout(connect=self._mapping.timeout / 2),
             headers={"Content-Type": "application/json", "X-Amz-Invocation-Type": "RequestResponse"},
             cookie_jar=aiohttp.DummyCookieJar(),

@@ -32,6 +32,7 @@ from cqs.errors import UnreadableText
 from cqs.features import SHARED_VERSIONS
 from cqs.util.net import parse_hosts
 from cqs.util.text import read_text
+from cqs.util.tls import build_client_context
 from spark_jobs.common.errors import JobError, NoStore
 from spark_jobs.common.session import IS_SPARK_3
 from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, check_version
@@ -151,7 +152,7 @@ class Keyspace:
         """Builds the driver's TLS context, or returns None without `tls_ca`. It demands that a node's certificate names
         its address. Raises NoStore."""
         try:
-            context = ssl.create_default_context(cafile=self.tls_ca) if self.tls_ca else None
+            context = build_client_context(self.tls_ca) if self.tls_ca else None
             if context and self.tls_cert:
                 context.load_cert_chain(self.tls_cert, password="")
         except OSError as error:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from cqs.errors import ConfigError
+from cqs.util.tls import build_client_context
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,7 @@ class Address:
     sentinels: tuple[tuple[str, int], ...] = ()
     service: str = ""
     sentinel_password: str = ""
+    sentinel_user: str = ""
 
     def __str__(self) -> str:
         return self.path or f"{self.host}:{self.port}" + f"/{self.service}" * bool(self.sentinels)
@@ -145,6 +147,6 @@ def _number(url: str, text: str) -> int:
 
 def _tls(url: str, ca_file: str | None) -> ssl.SSLContext:
     try:
-        return ssl.create_default_context(cafile=ca_file)
+        return build_client_context(ca_file)
     except OSError as error:
         raise ConfigError(f"the CA file {ca_file} for {shown(url)!r} can't be read: {error}") from error

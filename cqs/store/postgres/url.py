@@ -23,6 +23,7 @@ from cqs.store.postgres import keepalive
 from cqs.store.postgres.password import PasswordCommand, PasswordFile, PasswordSource
 from cqs.util import conninfo
 from cqs.util.net import with_port
+from cqs.util.tls import build_client_context
 
 CONNECT_S = 3
 PORT = 5432
@@ -174,7 +175,7 @@ def _trust_system(given: Mapping[str, str]) -> ssl.SSLContext:
     applies no parameter to a context that it is given."""
     if given.get("sslmode", "verify-full") != "verify-full" or "sslcert" in given:
         raise ConfigError("postgres: sslrootcert=system needs sslmode=verify-full, and no sslcert")
-    context = ssl.create_default_context()
+    context = build_client_context()
     context.set_alpn_protocols(["postgresql"])  # sslnegotiation=direct needs it.
     try:
         if lowest := given.get("ssl_min_protocol_version"):
