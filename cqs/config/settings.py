@@ -62,6 +62,7 @@ class Backends:
         values.text(is_secret=True),
         "Password of the Redis servers that `cqs redis add` adds. Empty: that of the first server in `redis`.",
     )
+    redis_sentinel_user: str = setting("", values.text("name"), "User name for Sentinels that have their own.")
     redis_sentinel_password: str = setting(
         "", values.text(is_secret=True), "Password of Sentinels that ask for one. Empty: the login of their master."
     )

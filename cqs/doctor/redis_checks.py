@@ -12,13 +12,13 @@ from cqs.cache.redis import replies, url
 from cqs.cache.redis.health import NO_EVICTION, ProbeResult, Unfit, has_append_only_file, look, read_memory_max
 from cqs.cache.redis.probe import FAILS
 from cqs.cache.redis.replies import ConnectionLost, in_words
-from cqs.cache.redis.sentinel import NO_MASTER
 from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cache.redis.url import Address
 from cqs.clock import Clock
 from cqs.config.settings import Backends
 from cqs.config.values import show_size
+from cqs.doctor.sentinel_checks import advise_on_discovery, check_sentinels
 from cqs.errors import CacheUnavailable, CannotStart
 from cqs.runtime.backends import build_connector
 from cqs.runtime.redis_process import PrivateRedis, find_program
@@ -49,6 +49,7 @@ async def check_redis(wanted: Backends, stored: ServerList | None, clock: Clock)
             raise found
         else:
             findings += _health(part, found, wanted.redis_memory)
+            findings += await check_sentinels(part, address)
             run_id = found.info.get("run_id", "")
             if run_id in part_by_run_id:
                 findings.append(
@@ -99,7 +100,6 @@ _TO_DO = (
     (replies.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
     (replies.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
     (replies.TOO_LITTLE, _ALLOW),
-    (NO_MASTER, "start the Sentinels, or correct their addresses, the master's name or redis_sentinel_password"),
     (FAILS, f"undo what makes it refuse; if that is a permission, {_ALLOW}"),
 )
 
@@ -108,8 +108,8 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
     if isinstance(failure, Unfit):
         return error(part, failure.reason, failure.to_do)
     reason = in_words(failure, address)
-    if reason.startswith(NO_MASTER) and "SSL" in reason:
-        return error(part, reason, _SET_TLS)
+    if address.sentinels and (to_do := advise_on_discovery(reason)):
+        return error(part, reason, to_do)
     for words, to_do in _TO_DO:
         if reason.startswith(words):
             return error(part, reason, to_do)

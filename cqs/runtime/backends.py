@@ -214,6 +214,7 @@ def build_connector(
         ca_file=wanted.redis_ca,
         budget_bytes=wanted.redis_memory,
         is_open=is_open,
+        sentinel_user=wanted.redis_sentinel_user,
         sentinel_password=wanted.redis_sentinel_password,
         load_certificate=find_redis_certificate(wanted),
     )

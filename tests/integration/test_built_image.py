@@ -125,7 +125,7 @@ def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message
 
         assert run(*inside, "id", "-u") == "999"
         assert cqs.__version__ in run(*inside, *config["Entrypoint"], "--version")
-        run(*inside, "python", "-c", "import asyncpg, cassandra.cluster, hiredis, obstore")
+        run(*inside, "python", "-c", "import asyncpg, cassandra.cluster, hiredis, obstore, redis")
         assert check_health() == 1
         with serving(inside, config):
             assert check_health() == 0

@@ -1,4 +1,4 @@
-"""The cache on Redis servers. Its modules need hiredis, which is optional."""
+"""The cache on Redis servers. Its modules need redis-py and hiredis, which are optional."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ from cqs.util.extras import format_install_command
 
 
 def check_client() -> None:
-    """Raises CannotStart when hiredis is not installed."""
-    if find_spec("hiredis") is None:
+    """Raises CannotStart when redis-py or hiredis is not installed."""
+    if find_spec("redis") is None or find_spec("hiredis") is None:
         raise CannotStart(f"the Redis client is not installed: {format_install_command('redis')}")

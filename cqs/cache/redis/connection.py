@@ -1,19 +1,20 @@
-"""One pipelined connection to one Redis server: the hot path's client.
+"""One pipelined connection to one Redis server.
 
-    call() ─► out buffer ─► one write per loop turn ─► Redis ─► hiredis.Reader ─► futures, in order of the calls
+    call() ─► out buffer ─► one write per loop turn ─► Redis ─► one reading task ─► futures, in order of the calls
 
-redis-py costs 45 to 90 µs a call, this client 5 (hiredis packs and parses in C). Replies are matched by position, so a
-cancelled caller only drops its future and can't shift anybody's answer. Long silence or a protocol error closes the
-connection and fails all outstanding calls, which may have taken effect. Reconnects with full jitter.
+It batches calls over redis-py's `Connection`, since the plain `Redis` client takes a connection for each call in flight
+and costs several times the CPU. Replies are matched by position, so a cancelled caller only drops its future and can't
+shift anybody's answer. Long silence or a protocol error closes the connection and fails all outstanding calls, which
+may have taken effect. Reconnects with full jitter.
 
-A server is silent if calls wait and no byte arrives for `timeout_s`; one that keeps answering is busy, however long a
+A server is silent if calls wait and no reply arrives for `timeout_s`; one that keeps answering is busy, however long a
 call waits. Silence is counted in checks, not by the clock, so a stall of this process counts as one check at most.
 
 A silent server may only be stalled, and a call that is given up is in doubt, which costs more than a short wait. So
 silence is reported at once, for the failover to count from, but the calls wait for `grace_s` more:
 
-    last byte ──── timeout_s ────► is_silent ──── grace_s ────► the connection is closed, and its calls fail
-                                       └── a byte arrives: all calls get their answers
+    last reply ─── timeout_s ────► is_silent ──── grace_s ────► the connection is closed, and its calls fail
+                                       └── a reply arrives: all calls get their answers
 """
 
 from __future__ import annotations
@@ -23,19 +24,20 @@ import contextlib
 import random
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
-from typing import cast
 
 import hiredis
+from redis.exceptions import InvalidResponse, RedisError
 
+from cqs.cache.redis.driver import Driver, build_pool
 from cqs.cache.redis.replies import (
-    NO_AUTH,
     ConnectionLost,
     NoRoom,
     Reply,
     UnknownScript,
-    explain_login,
+    describe,
     in_words,
-    settle,
+    is_reply,
+    translate,
     unasked,
 )
 from cqs.cache.redis.script import Script
@@ -43,7 +45,7 @@ from cqs.cache.redis.sentinel import find_master
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import with_timeout
-from cqs.util.resolver import RESOLVER, connect_first
+from cqs.util.resolver import RESOLVER
 
 Word = bytes | str | int | float
 Send = Callable[..., "asyncio.Future[Reply]"]
@@ -73,10 +75,12 @@ class Connection:
         self._timeout_s = timeout_s
         self._grace_checks = round(CHECKS_PER_TIMEOUT * grace_s / timeout_s)
         self._on_push = on_push
-        self._transport: asyncio.Transport | None = None
+        self._driver: Driver | None = None
         self._is_ready = self._is_closed = self._is_watching = False
-        self._reader = hiredis.Reader()
+        self._tasks: list[asyncio.Task[None]] = []
         self._out: list[bytes] = []
+        self._has_output: asyncio.Future[None] | None = None
+        """What the writing task waits for, while it waits."""
         self._pending: deque[asyncio.Future[Reply]] = deque()
         self._silent_checks = 0
         self._runner: asyncio.Task[None] | None = None
@@ -148,25 +152,20 @@ class Connection:
             return await self.call(b"EVAL", script.text, len(keys), *keys, *arguments)
 
     def _send(self, *command: Word) -> asyncio.Future[Reply]:
-        if self._transport is None:
+        if self._driver is None:
             raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
         if len(self._pending) >= PENDING_MAX:
             raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
         loop = self._loop
         future: asyncio.Future[Reply] = loop.create_future()
-        if not self._out:
-            loop.call_soon(self._flush)
+        if self._has_output is not None and not self._has_output.done():
+            self._has_output.set_result(None)
         if not self._is_watching:
             self._is_watching = True
             loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
         self._out.append(hiredis.pack_command(command))  # type: ignore[arg-type]
         self._pending.append(future)
         return future
-
-    def _flush(self) -> None:
-        if self._transport is not None and self._out:
-            self._transport.write(b"".join(self._out))
-        self._out.clear()
 
     def _watch(self) -> None:
         """Checks whether the server is silent; repeats while calls wait."""
@@ -180,23 +179,41 @@ class Connection:
         else:
             self._loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
 
-    def _made(self, transport: asyncio.Transport) -> None:
-        self._transport, self._silent_checks = transport, 0
-
-    def _received(self, transport: asyncio.Transport, data: bytes) -> None:
-        if transport is not self._transport:
-            return
-        self._silent_checks = 0
-        self._reader.feed(data)
+    async def _write(self, driver: Driver) -> None:
+        """Writes the queued commands. It must end at the first error: redis-py would reconnect without our greeting."""
         try:
-            while (reply := self._reader.gets()) is not False:
+            while True:
+                if not self._out:
+                    self._has_output = self._loop.create_future()
+                    await self._has_output
+                commands = (b"".join(self._out),)
+                self._out.clear()
+                await driver.send_packed_command(commands, check_health=False)
+        except Exception as error:
+            self.give_up(describe(error))
+
+    async def _read(self, driver: Driver) -> None:
+        """Gives each reply to its caller, unless that has dropped its future."""
+        try:
+            while self._driver is driver:
+                try:
+                    reply = await driver.read_response(disconnect_on_error=False, push_request=True)
+                except RedisError as error:
+                    if not is_reply(error):
+                        raise
+                    reply = error
+                self._silent_checks = 0
                 if type(reply) is hiredis.PushNotification and self._is_published(reply):
                     continue
                 if not self._pending:
-                    return self.give_up(unasked(reply), is_refused=True)
-                settle(self._pending.popleft(), reply, str(self.address))
-        except (hiredis.ProtocolError, IndexError) as error:
-            self.give_up(f"sent an invalid reply: {error}", is_refused=True)
+                    self.give_up(unasked(reply), is_refused=True)
+                elif not (future := self._pending.popleft()).done():
+                    if isinstance(reply, RedisError):
+                        future.set_exception(translate(reply, self.address))
+                    else:
+                        future.set_result(reply)
+        except Exception as error:
+            self.give_up(describe(error), is_refused=isinstance(error, InvalidResponse))
 
     def _is_published(self, push: list[bytes]) -> bool:
         """Passes on pub/sub messages. Any other push confirms a subscription and is treated as its reply."""
@@ -205,38 +222,35 @@ class Connection:
         self._on_push(push)
         return True
 
-    def _closed(self, transport: asyncio.Transport, reason: str) -> None:
-        if transport is self._transport:
-            self.give_up(reason)
-
     def give_up(self, reason: str, *, is_refused: bool = False) -> None:
         """Closes the connection and opens another; outstanding calls fail. `is_refused`: the server was reached."""
-        transport, self._transport = self._transport, None
+        driver, self._driver = self._driver, None
         self._is_ready = False
         self._gained.clear()
         self._reason, self._is_refused = reason, is_refused
         self.losses += 1
         self._out.clear()
-        self._reader = hiredis.Reader()
+        while self._tasks:
+            self._tasks.pop().cancel()
         outstanding, self._pending = self._pending, deque()
         for future in outstanding:
             if not future.done():
                 future.set_exception(ConnectionLost(f"Redis {self.address}: {reason}"))
-        if transport is not None:
-            transport.abort()
+        if driver is not None:
+            driver.abort()
         self._lost.set()
 
     async def _run(self, first: asyncio.Event) -> None:
         pause_s = RECONNECT_MIN_S
         while not self._is_closed:
-            self._lost.clear()
+            driver: Driver | None = None
             began_s = self._loop.time()
             try:
                 if self.address.sentinels:
                     await self._find_master()
-                addresses = () if self._target.path else await RESOLVER.resolve(self._target.host)
+                driver = (await build_pool(self._target)).make_connection()  # type: ignore[no-untyped-call]
                 async with asyncio.timeout(self._timeout_s * 3):
-                    await self._connect(addresses)
+                    await self._connect(driver)
                 pause_s = RECONNECT_MIN_S
                 first.set()
                 await self._lost.wait()
@@ -247,6 +261,9 @@ class Connection:
                 self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
                 if self._loop.time() - began_s >= self._timeout_s / 2:
                     pause_s = RECONNECT_MIN_S  # The attempt was pause enough, and a stall may end at any moment.
+            finally:
+                if driver is not None:
+                    await driver.disconnect(nowait=True)
             first.set()
             await asyncio.sleep(self._rng.random() * pause_s)
             pause_s = min(pause_s * 2, RECONNECT_MAX_S)
@@ -255,25 +272,26 @@ class Connection:
         """Asks the Sentinels which server to connect to. While no Sentinel answers, the last master is tried: the
         greeting refuses it if it is one no longer."""
         try:
-            self._target = await find_master(
-                self.address, lambda one: Connection(one, self._rng, None, self._timeout_s)
-            )
+            self._target = await find_master(self.address, self._timeout_s)
         except CacheUnavailable:
             if self._target.sentinels:
                 raise
 
-    async def _connect(self, addresses: Sequence[str]) -> None:
-        loop, where = self._loop, self._target
-        if where.path:
-            await loop.create_unix_connection(lambda: _SocketProtocol(self), where.path)
-        else:
-            await connect_first(addresses, lambda: _SocketProtocol(self), where.host, where.port, where.tls)
-        if where.password:
-            await self._log_in()
-        if where.database:
-            await self._select(where.database)
+    async def _connect(self, driver: Driver) -> None:
+        await driver.connect()
+        if self._on_push is not None:
+            driver.protocol = 3  # Otherwise it would drop the pushes that follow the caller's HELLO 3.
+        self._lost.clear()
+        self._driver, self._silent_checks = driver, 0
+        self._tasks = [
+            asyncio.create_task(run(driver), name=f"redis {self.address}") for run in (self._read, self._write)
+        ]
+        if self._target.database:
+            await self._select(self._target.database)
         if self._on_ready is not None:
             await self._on_ready(self._send)
+        if self._driver is None:  # It was lost after the greeting's last reply.
+            raise ConnectionLost(self._reason)
         self._is_ready = True
         self._gained.set()
 
@@ -283,32 +301,3 @@ class Connection:
         except CacheUnavailable as error:
             if "in cluster mode" not in str(error):  # `health.check_fit` refuses such a server, and says what to do.
                 raise
-
-    async def _log_in(self) -> None:
-        """Sends AUTH. Raises CacheUnavailable, never in the server's own words: they may repeat the password."""
-        where = self.address
-        try:
-            reply = await self._send(b"AUTH", *([where.username] if where.username else []), where.password)
-        except ConnectionLost:
-            raise
-        except CacheUnavailable as error:
-            raise CacheUnavailable(explain_login(error)) from None
-        if reply != b"OK":
-            raise CacheUnavailable(NO_AUTH)
-
-
-class _SocketProtocol(asyncio.Protocol):
-    """One TCP or unix socket. The `Connection` outlives it, and ignores a socket that it has given up."""
-
-    def __init__(self, link: Connection) -> None:
-        self._link = link
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-        self._link._made(self._transport)
-
-    def data_received(self, data: bytes) -> None:
-        self._link._received(self._transport, data)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._link._closed(self._transport, str(exc or "connection closed by Redis"))

@@ -38,13 +38,15 @@ class RedisConnector:
         ca_file: str,
         budget_bytes: int,
         is_open: bool = False,
+        sentinel_user: str = "",
         sentinel_password: str = "",
         load_certificate: Callable[[SSLContext], None] | None = None,
     ) -> None:
         self._rng = rng
         self._ca_file = ca_file or None
         self._budget_bytes = budget_bytes
-        self._sentinel_password, self._load_certificate = sentinel_password, load_certificate
+        self._sentinel_user, self._sentinel_password = sentinel_user, sentinel_password
+        self._load_certificate = load_certificate
         self._is_open = is_open
         self.installation = b""
         """The id of this CQS installation, which all nodes with the same store share. It is set before any server is
@@ -93,7 +95,7 @@ class RedisConnector:
         address = url.parse(text, ca_file=self._ca_file)
         if address.tls and self._load_certificate:
             self._load_certificate(address.tls)
-        return replace(address, sentinel_password=self._sentinel_password)
+        return replace(address, sentinel_user=self._sentinel_user, sentinel_password=self._sentinel_password)
 
     def connect(self, server: ListedServer, holds: Callable[[Shard], bool]) -> RedisCacheServer:
         link = RedisServer(

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-
-import hiredis
+from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
 from cqs.errors import CacheUnavailable
 
@@ -31,26 +29,44 @@ _UNFIT = ("LOADING", "READONLY", "MASTERDOWN", "MISCONF", "BUSY", "NOAUTH", "NOP
 """Errors that make the server unusable at the moment, whatever the call."""
 
 
-def settle(future: asyncio.Future[Reply], reply: object, server: str) -> None:
-    """Completes the caller's future, unless it was dropped, with the reply or with the error it stands for."""
-    if future.done():
-        return
-    if isinstance(reply, hiredis.ReplyError):
-        text = str(reply)
-        kind: type[CacheUnavailable] = CacheUnavailable if text.startswith(_UNFIT) else Refused
-        if text.startswith("NOSCRIPT"):
-            kind = UnknownScript
-        elif "OOM command not allowed" in text:
-            kind = NoRoom
-        future.set_exception(kind(f"Redis {server}: {text}"))
-    else:
-        future.set_result(reply)  # type: ignore[arg-type]
+def is_reply(error: Exception) -> bool:
+    """Returns whether the server sent this error. redis-py raises some replies, such as LOADING, as ConnectionError."""
+    return isinstance(error, ResponseError) or (isinstance(error, RedisError) and error.status_code is not None)
+
+
+def find_os_error(error: Exception) -> OSError | None:
+    """Returns the socket's error for which redis-py raised this one, if any."""
+    cause = error.__cause__ or error.__context__
+    return cause if isinstance(cause, OSError) else None
+
+
+def describe(error: Exception) -> str:
+    """Returns an error's text. For one of redis-py, that is what the server or the socket said."""
+    text = str(error)
+    if not isinstance(error, RedisError):
+        return text
+    if is_reply(error):
+        return text if text.startswith(error.status_code or "") else f"{error.status_code} {text}"
+    if isinstance(error, InvalidResponse):
+        return f"sent an invalid reply: {text}"
+    return str(find_os_error(error) or "") or text.removesuffix(".")
+
+
+def translate(error: RedisError, server: object) -> CacheUnavailable:
+    """Returns the exception that an error reply stands for."""
+    text = describe(error)
+    kind: type[CacheUnavailable] = CacheUnavailable if text.startswith(_UNFIT) else Refused
+    if text.startswith("NOSCRIPT"):
+        kind = UnknownScript
+    elif "OOM command not allowed" in text:
+        kind = NoRoom
+    return kind(f"Redis {server}: {text}")
 
 
 def unasked(reply: object) -> str:
     """Returns why a connection ends whose server sent a reply that no command asked for. A server that refuses
     connections says so at once, before it reads anything (protected mode, `maxclients`)."""
-    return str(reply) if isinstance(reply, hiredis.ReplyError) else "sent an invalid reply, unasked"
+    return describe(reply) if isinstance(reply, RedisError) else "sent an invalid reply, unasked"
 
 
 WRONG_LOGIN = "the user or password is wrong"
@@ -73,7 +89,7 @@ _WORDS = (
 def in_words(error: Exception, server: object) -> str:
     """Translates Redis' error into our words, without the server's address, which the caller adds. Other texts are
     returned unchanged."""
-    reason = str(error).removeprefix(f"Redis {server}: ")
+    reason = describe(error).removeprefix(f"Redis {server}: ")
     if reason.startswith("NOPERM"):
         return f"{TOO_LITTLE} ({reason})"
     return next((words for theirs, words in _WORDS if theirs in reason), reason)
@@ -81,4 +97,4 @@ def in_words(error: Exception, server: object) -> str:
 
 def explain_login(error: Exception) -> str:
     """Returns why AUTH failed, in our words only."""
-    return next((words for theirs, words in _WORDS if theirs in str(error)), NO_AUTH)
+    return next((words for theirs, words in _WORDS if theirs in describe(error)), NO_AUTH)

@@ -1,39 +1,54 @@
-"""Asks Sentinels which server is the master.
+"""Asks Sentinels which server is the master. A connection asks each time it connects.
 
-A connection asks only when it connects. Sentinel closes all connections of a master that it demotes, so the nodes move
-together; if each followed the announcement by itself, they would use two masters for a moment.
+redis-py's `discover_master` believes the first Sentinel that answers, which may have missed a failover, and needs a
+command that the specification for clients does not name. So each Sentinel is asked by itself, and all at once.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from dataclasses import replace
-from typing import Protocol, cast
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
 
-from cqs.cache.redis.replies import NO_LOGIN, Reply, in_words
+from redis.asyncio import Sentinel
+from redis.exceptions import RedisError, ResponseError
+
+from cqs.cache.redis.driver import build_pool
+from cqs.cache.redis.replies import NO_LOGIN, TOO_LITTLE, in_words, is_reply
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
 OTHERS_S = 0.2
 """How long after the first answer the other Sentinels are waited for."""
 NO_MASTER = "no Sentinel names its master"
+T = TypeVar("T")
 
 
-class Connection(Protocol):
-    """Describes what is needed here of `cqs.cache.redis.connection.Connection`."""
+@dataclass(frozen=True, slots=True)
+class Master:
+    """One Sentinel's answer. `epoch` rises with each failover, and is None if the user may not read it."""
 
-    async def start(self) -> None: ...
-
-    def call(self, *command: bytes | str) -> Awaitable[Reply]: ...
-
-    async def close(self) -> None: ...
+    place: tuple[str, int]
+    epoch: int | None
 
 
-async def find_master(address: Address, connect: Callable[[Address], Connection]) -> Address:
-    """Returns the master of the newest configuration that a Sentinel knows. Raises CacheUnavailable."""
-    places = [Address(host, port, tls=address.tls) for host, port in address.sentinels]
-    tasks = [asyncio.create_task(_ask(place, address, connect)) for place in places]
+def list_sentinels(address: Address) -> list[Address]:
+    """Returns the address of each Sentinel, with the login to use if it asks for one."""
+    username = address.sentinel_user or ("" if address.sentinel_password else address.username)
+    password = address.sentinel_password or address.password
+    return [
+        Address(host, port, username=username, password=password, tls=address.tls, service=address.service)
+        for host, port in address.sentinels
+    ]
+
+
+async def find_master(address: Address, timeout_s: float) -> Address:
+    """Returns the address of the master. Raises CacheUnavailable if no Sentinel names one."""
+    places = list_sentinels(address)
+    tasks = [asyncio.create_task(ask(place, read_master, timeout_s)) for place in places]
     try:
         pending = set(tasks)
         while pending and all(task.exception() for task in tasks if task.done()):
@@ -43,26 +58,68 @@ async def find_master(address: Address, connect: Callable[[Address], Connection]
         for task in tasks:
             task.cancel()
         answers = await asyncio.gather(*tasks, return_exceptions=True)
-    if masters := [one for one in answers if isinstance(one, tuple)]:
-        _, host, port = max(masters)
+    if masters := [one for one in answers if isinstance(one, Master)]:
+        host, port = choose_master(masters).place
         return replace(address, host=host, port=port, sentinels=())
-    reasons = [f"{place}: {in_words(cast(Exception, one), place)}" for place, one in zip(places, answers, strict=True)]
+    reasons = [f"{place}: {one}" for place, one in zip(places, answers, strict=True)]
     raise CacheUnavailable(f"{NO_MASTER} ({'; '.join(reasons)})")
 
 
-async def _ask(sentinel: Address, address: Address, connect: Callable[[Address], Connection]) -> tuple[int, str, int]:
-    """Asks one Sentinel for the master's epoch, host and port. Many Sentinels have no password, so it logs in only if
-    it must."""
-    link = connect(sentinel)
+def choose_master(masters: Sequence[Master]) -> Master:
+    """Returns the master of the newest epoch or, if an epoch is unknown, the one that most Sentinels name."""
+    votes = Counter(one.place for one in masters)
+    has_epochs = all(one.epoch is not None for one in masters)
+    return max(masters, key=lambda one: (one.epoch if has_epochs else 0, votes[one.place], one.place))
+
+
+async def ask(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], timeout_s: float) -> T:
+    """Returns what `read` learns from one of `list_sentinels`. Many have no password, so it logs in only if it must.
+    Raises CacheUnavailable, with the reason in words."""
     try:
-        await link.start()
-        fields = cast("list[bytes]", await link.call(b"SENTINEL", b"MASTER", address.service))
-        host, port = cast("list[bytes]", await link.call(b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", address.service))
-        return int(dict(zip(fields[::2], fields[1::2], strict=True))[b"config-epoch"]), host.decode(), int(port)
+        return await _ask_once(replace(place, password=""), read, timeout_s)
     except CacheUnavailable as error:
-        login = ("", address.sentinel_password) if address.sentinel_password else (address.username, address.password)
-        if sentinel.password or not login[1] or in_words(error, sentinel) != NO_LOGIN:
+        if not (place.password and str(error).startswith((NO_LOGIN, TOO_LITTLE))):
             raise
-    finally:
-        await link.close()
-    return await _ask(replace(sentinel, username=login[0], password=login[1]), address, connect)
+    return await _ask_once(place, read, timeout_s)
+
+
+async def _ask_once(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], timeout_s: float) -> T:
+    try:
+        async with aclosing(await build_pool(place, timeout_s)) as pool:
+            sentinel = Sentinel([(place.host, place.port)], sentinel_kwargs={"connection_pool": pool})
+            return await read(sentinel, place.service)
+    except (RedisError, OSError) as error:
+        reason = in_words(error, place)
+        raise CacheUnavailable(reason if is_reply(error) else f"can't be reached: {reason}") from error
+    except (LookupError, TypeError, ValueError) as error:
+        raise CacheUnavailable("its answers are not those of a Sentinel") from error
+
+
+async def read_master(sentinel: Sentinel, service: str) -> Master:
+    """Reads the epoch before the address, so that a failover in between can't make the old master look new."""
+    epoch = None
+    with suppress(ResponseError):
+        state = await _call(sentinel, "MASTER", service)
+        epoch = int(state["config-epoch"])
+    place = await _call(sentinel, "GET-MASTER-ADDR-BY-NAME", service)
+    if not place:
+        raise CacheUnavailable("it knows no master of that name")
+    return Master((place[0].decode(), int(place[1])), epoch)
+
+
+async def lacks_quorum(sentinel: Sentinel, service: str) -> bool:
+    """Returns whether the Sentinel knows too few live Sentinels for a failover."""
+    try:
+        await _call(sentinel, "CKQUORUM", service)
+    except ResponseError as error:
+        if str(error).startswith("NOQUORUM"):
+            return True
+        raise
+    return False
+
+
+async def _call(sentinel: Sentinel, command: str, service: str) -> Any:
+    (reply,) = await sentinel.execute_command(  # type: ignore[no-untyped-call]
+        f"SENTINEL {command}", service, once=True, return_responses=True
+    )
+    return reply

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 import random
+import socket
+import ssl
 import time
 from collections.abc import AsyncIterator
 
@@ -17,10 +19,12 @@ from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.eager import EagerRun
+from cqs.util.resolver import RESOLVER
+from cqs.util.tls import build_client_context
 from tests.needs import needs
 from tests.proxy import Proxy
 from tests.redis_server import RedisProcess
-from tests.tls import certificate
+from tests.tls import certificate, issue
 from tests.waiting import yield_until
 
 pytestmark = needs("redis-server")
@@ -283,3 +287,47 @@ async def test_tls_checks_the_certificate(redis_process: RedisProcess, tmp_path:
         with pytest.raises(CacheUnavailable, match="certificate verify failed"):
             distrusting.call(b"PING")
         await asyncio.gather(trusting.close(), distrusting.close())
+
+
+@needs("openssl")
+@pytest.mark.parametrize("host", ["cache.test", "other.test"])
+async def test_tls_checks_the_name_at_whichever_address_accepts(redis_process, tmp_path, monkeypatch, host):
+    async def resolve(_):
+        return "127.0.0.2", "127.0.0.1"
+
+    monkeypatch.setattr(RESOLVER, "resolve", resolve)
+    authority, server = issue(tmp_path / "ca"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(issue(tmp_path / "server", authority, "cache.test"))
+    async with Proxy(redis_process.path, tls=server) as proxy:
+        link = link_to(Address(host, proxy.port, tls=build_client_context(authority)))
+        await link.start()
+        if host == "cache.test":
+            assert await link.call(b"PING") == b"PONG"
+        else:
+            assert "not valid for 'other.test'" in link.reason
+        await link.close()
+
+
+@pytest.mark.parametrize("text", ["LOADING wait", "NOAUTH log in", "READONLY no", "BUSY script", "NOPERM no"])
+async def test_an_unusable_server_is_quoted_and_keeps_its_connection(link, text):
+    with pytest.raises(CacheUnavailable) as caught:
+        await link.call(b"EVAL", b"return {err = ARGV[1]}", 0, text)
+
+    assert (caught.type, str(caught.value)) == (CacheUnavailable, f"Redis {link.address}: {text}")
+    assert (await link.call(b"PING"), link.losses) == (b"PONG", 0)
+
+
+async def test_a_stalled_server_does_not_get_the_backlog_of_a_connection_that_was_given_up(tmp_path):
+    loop, path, size = asyncio.get_running_loop(), str(tmp_path / "s"), 8 << 20
+    with socket.create_server(path, family=socket.AF_UNIX) as listener:
+        listener.setblocking(False)
+        link = link_to(Address(path=path))
+        await link.start()
+        with (await loop.sock_accept(listener))[0] as server:
+            link.call(b"ECHO", bytes(size)).cancel()
+            received = len(await loop.sock_recv(server, 1))
+            await link.close()
+            while data := await loop.sock_recv(server, size):
+                received += len(data)
+
+    assert 0 < received < size

@@ -14,10 +14,11 @@ from cqs.doctor.examine import examine
 from cqs.errors import CannotStart
 
 
+@pytest.mark.parametrize("package", ["redis", "hiredis"])
 @pytest.mark.parametrize("place", ["spawn", "redis://127.0.0.1:1"])
-async def test_doctor_says_what_the_server_says(place: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_doctor_says_what_the_server_says(place: str, package: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def missing(name: str) -> ModuleSpec | None:
-        return None if name == "hiredis" else util.find_spec(name)
+        return None if name == package else util.find_spec(name)
 
     monkeypatch.setattr(cqs.cache.redis, "find_spec", missing)
     loaded = load({"redis": place}, {})

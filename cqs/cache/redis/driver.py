@@ -1,0 +1,103 @@
+"""Sets up redis-py's connections. It adds what that driver lacks: our own name resolution and TLS context, errors that
+never show a password, and a way to close without writing any more.
+
+They send nothing but AUTH by themselves, so they need no further permission. They never repeat a command.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Sequence
+from typing import Any
+
+from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
+from redis.asyncio.connection import AbstractConnection
+from redis.exceptions import AuthenticationError, RedisError
+
+from cqs.cache.redis.replies import explain_login, find_os_error, is_reply
+from cqs.cache.redis.url import Address
+from cqs.errors import CacheUnavailable
+from cqs.util.resolver import RESOLVER
+
+READ_BYTES_MAX = 1 << 18
+
+
+class Driver(AbstractConnection):
+    """Extends each kind of redis-py's connections."""
+
+    async def connect(self) -> None:
+        """Connects and logs in. Raises RedisError, or CacheUnavailable if the login is refused: the server's own words
+        may repeat the password."""
+        try:
+            await super().connect()  # type: ignore[no-untyped-call]
+        except RedisError as error:
+            if is_reply(error) or isinstance(error, AuthenticationError):
+                raise CacheUnavailable(explain_login(error)) from None
+            raise
+
+    def abort(self) -> None:
+        """Drops what is not written yet. After `disconnect` alone, a stalled server would still get all of it, and run
+        it among the commands of the next connection. redis-py has no public way to do this."""
+        if writer := getattr(self, "_writer", None):
+            writer.transport.abort()
+
+
+class _UnixDriver(Driver, UnixDomainSocketConnection):
+    """A connection to a unix socket."""
+
+
+class _TcpDriver(Driver, Connection):
+    """A connection to the first of a host's addresses that accepts it."""
+
+    def __init__(self, *, addresses: Sequence[str], **options: Any) -> None:
+        super().__init__(**options)
+        self._addresses = addresses
+
+    async def connect(self) -> None:
+        for address in self._addresses:
+            self.host = address
+            try:
+                return await super().connect()
+            except RedisError as error:
+                if address == self._addresses[-1] or isinstance(find_os_error(error), ssl.SSLError):
+                    raise
+
+
+class _TlsDriver(_TcpDriver, SSLConnection):
+    """A connection whose certificate must be for `host`, whichever address is used."""
+
+    def __init__(self, *, tls: ssl.SSLContext, **options: Any) -> None:
+        super().__init__(**options)
+        self.ssl_context.context = named = _NamedContext(ssl.PROTOCOL_TLS_CLIENT)
+        named.context, named.host = tls, self.host
+
+
+class _NamedContext(ssl.SSLContext):
+    """Acts as `context` for an event loop, but asks for `host` in place of the address that it connects to."""
+
+    context: ssl.SSLContext
+    host: str
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_: Any, **__: Any) -> ssl.SSLObject:
+        return self.context.wrap_bio(incoming, outgoing, server_hostname=self.host)
+
+
+async def build_pool(address: Address, timeout_s: float | None = None) -> ConnectionPool:
+    """Looks up the server's host, and returns a pool that makes `Driver`s for it. `timeout_s` limits each connect, read
+    and write. Raises Unresolved."""
+    place: dict[str, Any] = {"connection_class": _UnixDriver, "path": address.path}
+    if not address.path:
+        place = {"host": address.host, "port": address.port, "addresses": await RESOLVER.resolve(address.host)}
+        place |= (
+            {"connection_class": _TlsDriver, "tls": address.tls} if address.tls else {"connection_class": _TcpDriver}
+        )
+    if address.password:
+        place |= {"username": address.username, "password": address.password}
+    return ConnectionPool(
+        **place,
+        protocol=2,
+        driver_info=None,
+        socket_timeout=timeout_s,
+        socket_connect_timeout=timeout_s,
+        socket_read_size=READ_BYTES_MAX,
+    )
