@@ -223,7 +223,10 @@ class Coherence:
         )
         self.lease_expiry = LeaseExpiry(
             clock=clock,
-            store=store,
+            cache=cache,
+            cluster=cluster,
+            entries=self.entries,
+            copies=self.lease_copies,
             registry=registry,
             marks=self.marks,
             leases=self.fallback_leases,

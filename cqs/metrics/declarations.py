@@ -345,6 +345,11 @@ TROUBLE = _declare(
     "cqs_trouble", Kind.GAUGE, "1 for each problem that /ready lists; reason is its first text.", labels=("reason",)
 )
 DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store until their cache is repaired.")
+MARKED = _declare(
+    "cqs_marked_shards",
+    Kind.GAUGE,
+    "Queues whose cache some node has marked as outdated, so that receives check the store.",
+)
 STORE_TROUBLE = _declare(
     "cqs_store_out_of_reach",
     Kind.GAUGE,

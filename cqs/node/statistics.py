@@ -304,6 +304,7 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
         d.MOVE_TASKS: len(engine.moves.active()),
         d.WAITERS: len(engine.waiters),
         d.DIRTY: len(engine.coherence.dirty),
+        d.MARKED: engine.coherence.marks.count_shards(),
         d.HIT_RATIO: metrics.hit_ratio(now_ms // 1_000),
         d.QUEUE_SERIES: len(metrics.queues),
         d.NODES: len(engine.cluster.membership.nodes),

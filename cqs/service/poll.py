@@ -177,6 +177,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
     queue's metrics if it found messages."""
     started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
     for _ in _limit_takes(engine):
+        began_s = engine.clock.monotonic_s()
         taken = await read_path.take(queue, take, request.is_cache_only)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
@@ -189,7 +190,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
         else:
             may_have_more = taken.is_unfinished
         if taken.received:
-            leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay)
+            leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay, began_s)
             received = await (
                 _await_with_shrunk_permit(request, taken.received, leasing) if queue.settings.is_fifo else leasing
             )

@@ -314,3 +314,27 @@ def test_node_without_shards_prevents_them_and_if_it_starts_later_harms_none(rel
             with redis.Redis(unix_socket_path=cache.path) as client:
                 client.flushall()  # so that what is checked is what the store has
             check_shards(new, expected)
+
+
+def test_leases_from_an_outage_of_redis_outlast_their_mark(cluster, cache):
+    old, new = cluster
+    queue = create_queue(new, old)
+    for body in "abcd":
+        send(old, queue, body)
+    cache.stop()
+    try:
+        held = [receive_one(new, queue) for _ in range(4)]
+        assert read_metric(new, "cqs_marked_shards")
+    finally:
+        cache.start()
+
+    wait_until(lambda: not read_metric(new, "cqs_marked_shards"))
+
+    for node, deleted, ended in ((old, *held[:2]), (new, *held[2:])):
+        assert old.receive(queue) == new.receive(queue) == []
+        delete(node, queue, deleted)
+        node.call("ChangeMessageVisibility", queue, ReceiptHandle=ended["ReceiptHandle"], VisibilityTimeout=0)
+        again = receive_one(node, queue)
+        assert (again["Body"], again["Attributes"]["ApproximateReceiveCount"]) == (ended["Body"], "2")
+        delete(node, queue, again)
+    assert is_empty(old, queue) and is_empty(new, queue)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from statistics import fmean
+from statistics import fmean, median
 from typing import NamedTuple
 
 from benchmarks.shards.plot import Panel
@@ -13,29 +13,30 @@ from tests.drills.history import History
 
 EARLY, LATE = (0.15, 0.3), (0.85, 1.0)
 """The shares of the run that are compared. The load is the same in both, and no fault is planned."""
+READS_GROWTH_MAX = 2.0
 SILENT_S_MAX = 90.0
 """A FIFO queue may wait for a failover, and then for the visibility timeouts of receives that the fault cut short."""
 
 
 class Sample(NamedTuple):
-    """`node_mb`: of the larger API node. `redis_mb`, `rows`: of all together, rows since the start."""
+    """`node_mb`: of the larger API node. The others are of all together; `rows` and `reads` since the start."""
 
     at_s: float
     node_mb: float
     redis_mb: float
     rows: int
+    reads: int
     backlog: int
 
 
 def build_panels(samples: Sequence[Sample], history: History) -> list[Panel]:
     """With a value for the time between each two samples."""
-    spans, ends = list(pairwise(samples)), samples[1:]
+    ends = samples[1:]
     memory = {"API node": [one.node_mb for one in ends], "Redis": [one.redis_mb for one in ends]}
-    rows = [(last.rows - first.rows) / (last.at_s - first.at_s) for first, last in spans]
     return [
         Panel("resident memory, MB", memory),
         build_latency_panel([one.at_s for one in samples], history),
-        Panel("rows read from Cassandra per second", {"all nodes": rows}),
+        Panel("read from Cassandra per second", _compute_read_rates(samples)),
         Panel("messages waiting", {"all queues": [one.backlog for one in ends]}),
     ]
 
@@ -53,9 +54,28 @@ def build_latency_panel(times_s: Sequence[float], history: History) -> Panel:
 def describe_growth(panels: Sequence[Panel]) -> Iterator[str]:
     for panel in panels:
         for name, values in panel.lines.items():
-            early, late = (fmean(values[int(a * len(values)) : int(b * len(values)) + 1]) for a, b in (EARLY, LATE))
+            early, late = map(fmean, _select_calms(values))
             factor = f" ({late / early:.2f} ×)" if early else ""
             yield f"{panel.title}, {name}: early {early:,.0f}, late {late:,.0f}{factor}, highest {max(values):,.0f}"
+
+
+def find_growing_reads(samples: Sequence[Sample]) -> Iterator[str]:
+    """Reports reads or rows that have grown by more than READS_GROWTH_MAX. Medians leave out a sweep's bursts."""
+    for name, rates in _compute_read_rates(samples).items():
+        early, late = map(median, _select_calms(rates))
+        if late > READS_GROWTH_MAX * early:
+            yield f"the same load cost {early:,.0f} {name} of Cassandra a second at first, and {late:,.0f} at the end"
+
+
+def _compute_read_rates(samples: Sequence[Sample]) -> dict[str, list[float]]:
+    return {
+        "rows": [(last.rows - first.rows) / (last.at_s - first.at_s) for first, last in pairwise(samples)],
+        "reads": [(last.reads - first.reads) / (last.at_s - first.at_s) for first, last in pairwise(samples)],
+    }
+
+
+def _select_calms(values: Sequence[float]) -> list[Sequence[float]]:
+    return [values[int(start * len(values)) : int(end * len(values)) + 1] for start, end in (EARLY, LATE)]
 
 
 def find_silences(history: History, spans: Sequence[tuple[float, float]]) -> Iterator[str]:

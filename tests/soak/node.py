@@ -1,5 +1,5 @@
-"""`python -m tests.soak.node` is the `cqs` command, and counts the rows that Cassandra's driver hands to it. The count
-is in a mapped file in its `--data-dir`, so that it can be read while the process is paused."""
+"""`python -m tests.soak.node` is the `cqs` command, and counts its reads of Cassandra and their rows. The counts
+are in a mapped file in its `--data-dir`, so that they can be read while the process is paused."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from pathlib import Path
 
 import cassandra.query
 
-_FILE, _BYTES = "rows-read", 8
+_FILE, _BYTES = "reads", 16
 
 
-def read_row_count(folder: Path) -> int:
-    return int.from_bytes((folder / _FILE).read_bytes(), sys.byteorder)
+def read_counts(folder: Path) -> list[int]:
+    """Returns the rows, and the reads. A read that finds nothing shows only in the second."""
+    return memoryview((folder / _FILE).read_bytes()).cast("Q").tolist()
 
 
 def _count_rows(folder: Path) -> None:
@@ -24,6 +25,7 @@ def _count_rows(folder: Path) -> None:
 
     def count_tuples(names: list[str], rows: list[tuple]) -> list[tuple]:
         count[0] += len(rows)
+        count[1] += 1
         return rows
 
     cassandra.query.tuple_factory = count_tuples

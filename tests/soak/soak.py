@@ -21,9 +21,9 @@ from tests.drills.node_reports import read_bugs, read_withheld
 from tests.drills.place import Place
 from tests.drills.redis_talk import redis_says
 from tests.drills.result import demand_full_service, find_the_rest
-from tests.soak.figures import Sample, find_silences
+from tests.soak.figures import Sample, find_growing_reads, find_silences
 from tests.soak.load import SoakRun
-from tests.soak.node import read_row_count
+from tests.soak.node import read_counts
 from tests.soak.topics import CHURNING, DEAD, ChurningTopics
 
 OUTAGE, FAULTY = (0.3, 0.45), (0.55, 0.75)
@@ -71,6 +71,7 @@ class Soak:
             sampling.cancel()
             ended_s, (left_s, back_s) = time.monotonic(), await disturbing
             history.unmet += find_silences(history, [(self._began_s, left_s), (back_s, ended_s)])
+            history.unmet += find_growing_reads(self.samples)
             self._tell("draining")
             topics.is_over = True
             await demand_full_service(place, run)
@@ -121,11 +122,9 @@ class Soak:
             for server in self._place.servers.values():
                 with suppress(AssertionError, OSError):  # A fault has killed it.
                     redis_bytes += resident_bytes(server.pid)
-            node_bytes, rows = (
-                max(resident_bytes(node.pid) for node in nodes),
-                sum(read_row_count(node.folder) for node in nodes),
-            )
-            self.samples.append(Sample(time.monotonic(), node_bytes / 1e6, redis_bytes / 1e6, rows, self._run.backlog))
+            node_mb = max(resident_bytes(node.pid) for node in nodes) / 1e6
+            rows, reads = map(sum, zip(*(read_counts(node.folder) for node in nodes), strict=True))
+            self.samples.append(Sample(time.monotonic(), node_mb, redis_bytes / 1e6, rows, reads, self._run.backlog))
             gc.collect()
             gc.freeze()  # Or the collector's walks through the growing history would show as latency.
             await asyncio.sleep(self._step_s)

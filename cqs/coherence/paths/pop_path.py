@@ -104,7 +104,7 @@ class PopPath:
         """Deletes messages just taken for LEASE_MS. Returns those that may be delivered, with their contents; None if
         all were released, since the client is gone or this node may not pop now. Raises StoreUnavailable,
         OutcomeUnknown and what `is_wanted` raises, after it has released them."""
-        taken = await self.suspect.drop_stale(queue, taken, "")
+        taken = await self.suspect.drop_stale(queue, taken, "", began_s)
         if not taken:
             return taken
         try:

@@ -129,9 +129,12 @@ class ReadPath:
         drains a deep queue."""
         return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
-    async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
+    async def lease(
+        self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool, began_s: float
+    ) -> list[Received]:
         """Returns those of the messages just taken that may be delivered, with their contents. On an error all are
         released. With an attempt id it raises ServiceUnavailable where it would otherwise leave a group locked.
+        `began_s` is from before the take, by the monotonic clock.
 
         Leases are stored so that visibility timeouts and receive counts survive the loss of the cache. A standard
         receive does not wait for the write, so messages received in the last 20 ms before a crash may be redelivered. A
@@ -142,7 +145,7 @@ class ReadPath:
         self.deadlines.has_new_leases = True
         if is_replay:
             await self.lost_leases.confirm_replay(queue, taken, attempt_id)
-        taken = leased = await self.suspect.drop_stale(queue, taken, attempt_id)
+        taken = leased = await self.suspect.drop_stale(queue, taken, attempt_id, began_s)
         if not taken:
             return taken
         is_complete = all([one.message for one in taken])
@@ -162,7 +165,7 @@ class ReadPath:
             await self.releases.release(queue, taken, attempt_id)
             raise
         if is_contested:
-            leased = await self.suspect.drop_stale(queue, leased, attempt_id)
+            leased = await self.suspect.drop_stale(queue, leased, attempt_id, began_s)
         if is_complete:
             return leased
         await self.updates.remove_taken(queue, [one for one in leased if one.message is None])

@@ -11,7 +11,7 @@ marked, its cache is suspect: every node checks messages against the store befor
     responds to its client                                               store: m is gone, so B removes it
     … m2, m3: covered, nothing written
     the cache is back: repair m, m2, m3
-    holds no message of the shard ───────► mark removed ───────────────► trusts the cache again
+    the cache has all of its leases ─────► mark removed ───────────────► trusts the cache again
     dies before that                                                     a leader drops the shard, which is refilled
 
 B trusts the cache until it has read the mark. So a delete, like a change of visibility, is acknowledged only when the
@@ -39,8 +39,14 @@ marks within LEASE_S, which is sooner than it can be declared dead; a mark that 
 
 There is one mark per node, shard and outage. It covers the addresses (time-ordered message ids) of the next COVER_MS,
 and all old ones once it is widened, so an outage costs a write or two instead of one per message. It stays until
-nothing is dirty and no message that this node delivered from the store is hidden any more, since other nodes find such
-messages ready in the cache.
+nothing is dirty, and for LINGER_S after the cache has the leases that this node gave from the store (`lease_expiry`).
+A receive that lasts longer than that checks the store with or without a mark:
+
+    node A                                 cache                         node B
+    ──────                                 ─────                         ──────
+    has delivered m from the store         m is ready ─────────────────► takes m, and is slow
+    copies its lease ────────────────────► m is hidden
+    LINGER_S later: removes the mark                                     sees no mark; unchecked, m is delivered twice
 """
 
 from __future__ import annotations
@@ -75,7 +81,7 @@ IDLE_AFTER_S, IDLE_POLL_S = 2.0, 0.6
 """A node that has not needed the marks for a while lets them get this old, which is still fresh for its next receive.
 With the read of each heartbeat, that makes two reads a second."""
 LINGER_S = 3.0
-"""How long a mark stays after the last receive served from the store under it, even if nothing else needs it."""
+"""How long a mark stays after the last receive served from the store under it, and after `prolong`."""
 _log = structlog.get_logger("cqs.marks")
 
 
@@ -109,13 +115,22 @@ class DirtyMarks:
         self._visible_s: dict[Shard, float] = {}
         """From when every node has seen this node's mark, or trusts no cache at all."""
         self._used_s: dict[Shard, float] = {}
-        """When this node last served the shard from the store because the cache was unreachable."""
+        """When this node last served the shard from the store because the cache was unreachable, or `prolong` ran."""
         self._writing = asyncio.Lock()
         self._reading = asyncio.Lock()
 
     def __contains__(self, shard: Shard) -> bool:
         """Returns whether any node has marked the shard, as of the last read."""
         return shard in self.own or (shard.storage_id, shard.number) in self.foreign
+
+    def count_shards(self) -> int:
+        """Returns how many shards any node has marked, as of the last read."""
+        return len(self.foreign.keys() | {(shard.storage_id, shard.number) for shard in self.own})
+
+    def prolong(self, shard: Shard) -> None:
+        """Keeps this node's mark, if there is one, for LINGER_S from now."""
+        if shard in self.own:
+            self._used_s[shard] = self.clock.monotonic_s()
 
     def is_suspect(self, shard: Shard) -> bool:
         """Returns whether messages taken from the shard's cache must be checked against the store: it is marked, or may

@@ -119,7 +119,7 @@ class Fallback:
         epoch = self.epochs.observe(shard)
         began_ms, is_lost = self.clock.now_ms(), shard in self.marks or self.faults.has_seen(queue)
         hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
-        with self.hints.taking(shard, count_max):
+        with self.hints.taking(shard, count_max), self.leases.writing(shard):
             others = sum(node.is_open for node in self.cluster.membership.others)
             k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
             held: Held = []
@@ -168,9 +168,10 @@ class Fallback:
         shard = shard_of(queue)
         changed = Lease(lease.address, until_ms, lease.receive_count, lease.first_receive_ms, lease.receive_number)
         changed = changed if amend is None else amend(changed)
-        if not queue.settings.is_fifo:  # It would keep the mark, which stops a FIFO queue, until the lease ends.
-            self.leases.add(shard, changed)
-        await self.store.lease(queue, [changed])
+        with self.leases.writing(shard):
+            if not queue.settings.is_fifo:  # It would prolong the mark, which stops a FIFO queue.
+                self.leases.add(shard, changed)
+            await self.store.lease(queue, [changed])
         await self.marks.record_unconfirmed(shard, [ticket.address])
         await self.marks.wait_until_visible(shard)
         return Outcome.DONE

@@ -4,7 +4,8 @@ receive's hold on a message, and is identified by its receive number."""
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from cqs.receipt import first_receive_number
 from cqs.sharding.shard import Shard
@@ -16,12 +17,13 @@ _GAP_MAX = 1_024
 
 
 class FallbackLeases:
-    """Remembers, by shard and address, the leases that this node gave from the store, until they end."""
+    """Remembers, by shard and address, the leases that this node gave from the store (see `lease_expiry`)."""
 
     def __init__(self) -> None:
         self._by_shard: dict[Shard, dict[int, Lease]] = {}
         self._first_end_ms: dict[Shard, int] = {}
         """For each shard, a time before which none of its leases ends."""
+        self._writers: dict[Shard, int] = {}
         self._number = 0
 
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0) -> int:
@@ -45,6 +47,21 @@ class FallbackLeases:
         if not held:
             del self._by_shard[shard], self._first_end_ms[shard]
         return held
+
+    @contextmanager
+    def writing(self, shard: Shard) -> Iterator[None]:
+        """Surrounds a call that adds leases here before the store has them."""
+        self._writers[shard] = self._writers.get(shard, 0) + 1
+        try:
+            yield
+        finally:
+            self._writers[shard] -= 1
+            if not self._writers[shard]:
+                del self._writers[shard]
+
+    def list_stored(self, shard: Shard, now_ms: int) -> list[Lease]:
+        """Returns the unexpired leases, or none while a call is `writing`."""
+        return [] if shard in self._writers else list(self.get_active(shard, now_ms).values())
 
     def expire(self, now_ms: int) -> None:
         """Drops the expired leases of all shards, also of those that are deleted or never read again."""

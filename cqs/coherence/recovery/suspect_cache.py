@@ -12,7 +12,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import to_entry, to_state
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.dirty_marks import LINGER_S, DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.lost_leases import LostLeases
@@ -41,8 +41,9 @@ class SuspectCache:
     releases: Releases
     lost_leases: LostLeases
 
-    async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
-        """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
+    async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str, began_s: float) -> list[Received]:
+        """Returns the messages that exist and that nobody else holds. `began_s` is from before the take, by the
+        monotonic clock. While the cache is suspect, or if a mark may have gone since the take, the store decides:
 
         node A, partitioned from the cache                node B, or A itself when the cache is back
         ──────────────────────────────────                ──────────────────────────────────────────
@@ -51,7 +52,8 @@ class SuspectCache:
         """
         shard, now_ms = shard_of(queue), self.clock.now_ms()
         leases = self.fallback_leases.get_active(shard, now_ms)
-        is_suspect = self.marks.is_suspect(shard)
+        is_slow = not (self.cluster.is_standalone or shard.is_fifo) and self.clock.monotonic_s() - began_s >= LINGER_S
+        is_suspect = self.marks.is_suspect(shard) or is_slow
         may_be_purged = (is_suspect or self.cluster.homes is not None) and self.registry_sync.is_stale(queue.key)
         if not (leases or is_suspect or may_be_purged):
             return taken

@@ -439,7 +439,7 @@ async def test_what_was_received_too_often_waits_for_the_cache_to_become_a_dead_
 
 async def test_expired_leases_are_forgotten_though_nobody_receives_from_the_queue_again() -> None:
     bench = await make_bench()
-    brief, long = await bench.create("brief", visibility_ms=5_000), await bench.create("long", visibility_ms=900_000)
+    brief, long = await bench.create("brief", visibility_ms=1_000), await bench.create("long", visibility_ms=900_000)
     bench.cache.cut()
     for queue in (brief, long):
         await bench.send(queue, "one")

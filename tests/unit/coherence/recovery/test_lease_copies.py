@@ -120,7 +120,9 @@ async def test_a_receive_from_a_lost_cache_gives_way_to_a_slow_one_from_the_stor
     coherence = a.engine.coherence
     request = TakeRequest(count_max=1, visibility_ms=HOUR_MS, retention_ms=HOUR_MS, in_flight_max=10)
     taken = (await town.cache.take(shard_of(queue), request)).received
-    first, resume_first = await start_until("lease", coherence.read_path.lease(queue, taken, "", False))
+    first, resume_first = await start_until(
+        "lease", coherence.read_path.lease(queue, taken, "", False, town.clock.monotonic_s())
+    )
     await town.cache.drop(shard_of(queue))
     town.clock.advance_ms(10)
     second, resume_second = await start_until(slow_call, coherence.fallback.take(queue, 1, HOUR_MS, may_give_up=False))
