@@ -86,6 +86,7 @@ PAUSES = Feature("pauses", "Pauses need", 1, False, ("Queue.paused_until_ms",))
 EARLY_SCOPES = Feature(
     "early scopes", "Scopes set before their filters need", 1, False, ("Subscription.is_scope_early",)
 )
+WAITING_CREATES = Feature("waiting creates", "Deletions without a wait need", 1, False, ())
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -9,35 +9,27 @@ store. Each change gives a queue a new version, and each purge a new generation,
     announce "queue a/orders uid 4" ════════► announcement
     responds to its client                                            next heartbeat: receives it, knows 3 ── reads 4
 
-    a send through B, to the generation that A purged a moment ago
-                                              append to generation 3: garbage
-                                                                      put: the shard is absent, A dropped it
-                                                                      ── so B re-reads the queue: 4 ── refuses (503)
-
 An announcement carries the version, so a node reads nothing for changes that it already knows. A node that was away for
 too long reads all queues. A queue whose record can't be read stays as the node knows it, and holds up nothing else.
 
 A node may die between its write and its announcement. So it also announces a change before it writes, and the others
 re-read the queue at each heartbeat until they find it changed, for EXPECTED_S at most.
 
-Another data centre's cache still has the shard of a queue that was purged or deleted, and so has a Redis that A could
-not reach. Then A responds only SYNC_MS after its announcement. A node whose heartbeats are late, because it was stopped
-or its Cassandra is slow, may have missed it even so. It re-reads the queue before it acknowledges a send:
+A message that is written to a purged or deleted generation is never read. Nodes may see different copies of a cache, so
+the cache can't prevent that. Instead, a node's view of a queue is a lease, which ends SYNC_MS after its read began.
+Whoever retires a generation waits that long after the store has confirmed the announcement. A node without the lease
+reads the queue again before it acknowledges a send:
 
-    dc2, home, stopped                      store                       dc1
-    ──────────────────                      ─────                       ───
-                                            generation 4 ◄───────────── purges, waits SYNC_MS, responds
-    continues: knows generation 3
-    append to 3, put: its cache has 3
-    last sync is over SYNC_MS ago ────────► reads 4, refuses (503)      without the read: acknowledged, and garbage
+    node A                                  store                       node B, whose heartbeats are late
+    ──────                                  ─────                       ─────────────────────────────────
+                                            generation 3 ─────────────► the lease begins
+    purges, announces ════════════════════► generation 4
+    waits SYNC_MS, responds                                             the lease ends
+                                                                        a send: append to 3, and its cache has 3
+                                            generation 4 ─────────────► refuses (503)
 
-A node whose list of Redis servers has expired may use a shard's former place, and so not share the others' cache. It
-therefore waits SYNC_MS after its own purge, and re-reads the queue after its own send:
-
-    node A, with the old list               former place    new place       node B
-    ─────────────────────────               ────────────    ─────────       ──────
-    purges, drops 3 ──────────────────────► absent
-    without the wait: responds                              has 3 ◄──────── append to 3, put: acknowledged, and garbage
+A node that finds no other heartbeat in the store does not wait. So a lease also ends when its node's heartbeat may have
+expired.
 """
 
 from __future__ import annotations
@@ -54,9 +46,9 @@ from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
-from cqs.cluster.membership import HEARTBEAT_MS
+from cqs.cluster.membership import HEARTBEAT_MS, LEASE_S
 from cqs.coherence.registry import Registry
-from cqs.errors import CacheUnavailable, QueueDoesNotExist, ServiceUnavailable
+from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
@@ -80,7 +72,7 @@ _log = structlog.get_logger("cqs.registry")
 @dataclass(eq=False, kw_only=True)
 class RegistrySync:
     """Announces this node's changes of queues, and applies those of other nodes to the registry. Methods that read
-    raise StoreUnavailable; those that announce never raise."""
+    raise StoreUnavailable; those that announce never raise, unless they say so."""
 
     clock: Clock
     store: Store
@@ -99,6 +91,10 @@ class RegistrySync:
         """When the last read of each queue began, for the queues that were read after `_synced_s`."""
         self._expected: dict[str, float] = {}
         """Subjects of changes that were announced beforehand, and until when to look for them."""
+        self._unread: set[QueueName] = set()
+        """The queues that may have changed, and whose record could not be read since."""
+        self._alive_from_s = self._alive_until_s = float("-inf")
+        """The span in which the store has this node's heartbeat without a break."""
 
     async def find(self, key: QueueName) -> Queue:
         """Returns the queue of that name, even if it was created through another node a moment ago. Raises
@@ -142,16 +138,33 @@ class RegistrySync:
     def is_stale(self, key: QueueName) -> bool:
         """Returns whether another node may have acknowledged a purge or deletion of the queue that this node has
         missed."""
-        is_late = self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
-        return is_late or self.cluster.is_server_list_expired
+        now_s, read_s = self.clock.monotonic_s(), self._read_s.get(key, self._synced_s)
+        is_leased = self._alive_from_s <= read_s and now_s < self._alive_until_s and now_s - read_s < SYNC_MS / 1_000
+        return not is_leased or key in self._unread or self.cluster.is_server_list_expired
+
+    def may_be_retired(self, queue: Queue) -> bool:
+        """Returns whether a write to this generation needs `check_not_purged`. The registry may have caught up since
+        the caller took the queue from it."""
+        return self.is_stale(queue.key) or self.registry.of_storage(queue.storage_id) is None
+
+    def record_heartbeat(self, began_s: float) -> None:
+        """Records that the store has confirmed a heartbeat that began at this monotonic time."""
+        if (now_s := self.clock.monotonic_s()) >= self._alive_until_s:
+            self._alive_from_s = now_s
+        self._alive_until_s = began_s + LEASE_S
 
     async def announce_changed(self, queue: Queue) -> None:
         """Announces that the queue is new or has a new version."""
         await self._announce(CHANGED, queue, queue.version)
 
     async def announce_changing(self, queue: Queue) -> None:
-        """Announces that this version of the queue is about to be replaced or deleted."""
+        """Announces that this version of the queue is about to be replaced."""
         await self._announce(CHANGING, queue, queue.version)
+
+    async def announce_retiring(self, queue: Queue, *, is_deletion: bool = False) -> None:
+        """Announces that this version of the queue is about to be purged, or any version deleted. Raises
+        StoreUnavailable unless the store confirms it: if this node then died, the others would never learn of it."""
+        await self._announce_now(build_announcement(queue, CHANGING, _ANY_VERSION if is_deletion else queue.version))
 
     async def announce_gone(self, queue: Queue) -> None:
         """Announces that the queue was deleted."""
@@ -165,10 +178,35 @@ class RegistrySync:
     async def _announce(self, kind: str, queue: Queue, version: int) -> None:
         await self.cluster.announcements.publish(build_announcement(queue, kind, version))
 
-    async def wait_until_synced(self, is_dropped: bool) -> None:
-        """Returns when no node sends to a purged or deleted generation any more. `is_dropped`: the result of
-        `drop_cached`; nodes that share the cache then find the shard absent."""
-        if not self.cluster.is_standalone and not (is_dropped and self.cluster.homes is None):
+    async def _announce_now(self, announcement: Announcement) -> None:
+        if not self.cluster.is_standalone:
+            try:
+                await self.cluster.coordination.announce(announcement)
+            except OutcomeUnknown as error:
+                raise StoreUnavailable("The store did not confirm the notice to the other nodes. Try again.") from error
+
+    async def retire_earlier(self, queue: Queue, *, is_gone: bool = False) -> None:
+        """Returns when no node acknowledges a send to what had the queue's name before it, or with `is_gone` to the
+        queue itself. The store must have that purge or deletion, whichever node made it. Raises StoreUnavailable."""
+        await self._announce_now(build_announcement(queue, GONE if is_gone else CHANGED, queue.version))
+        if await self.has_peers():
+            await self.wait_until_synced()
+
+    async def has_peers(self) -> bool:
+        """Returns whether another node may hold a lease. Heartbeats of another data centre may not have arrived."""
+        cluster = self.cluster
+        if cluster.is_standalone or cluster.homes is not None:
+            return not cluster.is_standalone
+        try:
+            return any(
+                one.incarnation != cluster.membership.me.incarnation for one in await cluster.coordination.nodes()
+            )
+        except StoreUnavailable:
+            return True
+
+    async def wait_until_synced(self) -> None:
+        """Returns when every node has applied the announcements that the store has now, or has lost its lease."""
+        if not self.cluster.is_standalone:
             await self.clock.sleep(SYNC_MS / 1_000)
 
     async def check_not_purged(self, queue: Queue) -> None:
@@ -182,15 +220,15 @@ class RegistrySync:
 
         node A                                     node B, which has not heard of the purge
         ──────                                     ────────────────────────────────────────
-        purges: generation 4; the drop of 3 fails
+        purges: generation 4; B's cache keeps 3
                                                    delivers m from 3
         deletes m in 4: nothing, acknowledged
                                                    without this, delivers m again
         """
         is_recent = queue.generation > 0 and abs(self.clock.now_ms() - queue.purged_ms) < 2 * SYNC_MS
-        if is_recent and not self.cluster.is_standalone:
-            purged = replace(queue, generation=queue.generation - 1, purged_ms=0)
-            await self.wait_until_synced(await self.drop_cached(purged))
+        if is_recent and await self.has_peers():
+            await self.drop_cached(replace(queue, generation=queue.generation - 1))
+            await self.wait_until_synced()
 
     async def apply(self, announcements: Iterable[Announcement], began_s: float) -> None:
         """Updates the registry from all announcements that a read begun at `began_s` found."""
@@ -223,9 +261,9 @@ class RegistrySync:
         for subject, until_s in list(self._expected.items()):
             account, name, uid, version = subject.split("/")
             known = self.registry.get(QueueName(account, name))
-            if known is None or known.uid != int(uid) or known.version > int(version) or now_s >= until_s:
+            if now_s >= until_s:
                 del self._expected[subject]
-            else:
+            if known is not None and known.uid == int(uid) and known.version <= int(version):
                 keys.append(known.key)
         return keys
 
@@ -253,6 +291,7 @@ class RegistrySync:
         try:
             await self._refresh(key, may_return)
         except Unreadable as error:
+            self._unread.add(key)
             _log.error("queue_not_read", queue=key.name, reason=str(error))
 
     async def _refresh(self, key: QueueName, may_return: bool = False) -> Queue | None:
@@ -270,6 +309,7 @@ class RegistrySync:
         if found is not None:
             await self._register(known, found)
         self._read_s[key] = began_s
+        self._unread.discard(key)
         return self.registry.get(key)
 
     async def _register(self, known: Queue | None, found: Queue) -> None:
@@ -292,31 +332,22 @@ class RegistrySync:
                     with contextlib.suppress(CacheUnavailable):
                         await self.cache.redelay(shard, found.settings.delay_ms)
 
-    async def forget(self, queue: Queue) -> bool:
-        """Removes a deleted queue from this node: ends its waiting receives and frees its memory. Returns False if the
-        cache may still hold its messages."""
+    async def forget(self, queue: Queue) -> None:
+        """Removes a deleted queue from this node: ends its waiting receives and frees its memory."""
         self.registry.discard(queue)
         self.waiters.end_queue(queue.uid)
         self.on_queue_gone()
-        is_dropped = await self.drop_cached(queue)
+        await self.drop_cached(queue)
         if self.cluster.homes is not None:
             for shard in queue.list_shards():
                 self.cluster.homes.forget(shard_of(shard))
-        return is_dropped
 
-    async def drop_cached(self, queue: Queue) -> bool:
-        """Frees the cache of a generation that no queue refers to any more. Never raises. Returns False if nodes that
-        have not received the announcement may still find this generation in the cache, or the previous one if that was
-        purged just now."""
-        is_dropped = True
-        for shard in queue.list_shards():
-            is_dropped &= not self.cluster.is_server_list_expired
-            try:
-                await self.cache.drop(shard_of(shard))
-                self.on_dropped(shard_of(shard))
-            except CacheUnavailable:
-                is_dropped = False
-        return is_dropped and self.clock.now_ms() - queue.purged_ms >= SYNC_MS
+    async def drop_cached(self, queue: Queue) -> None:
+        """Frees the cache of a generation that no queue refers to any more, if it can be reached. Never raises."""
+        for shard in map(shard_of, queue.list_shards()):
+            with contextlib.suppress(CacheUnavailable):
+                await self.cache.drop(shard)
+                self.on_dropped(shard)
 
 
 def build_announcement(queue: Queue, kind: str = CHANGED, version: int = _ANY_VERSION) -> Announcement:

@@ -79,6 +79,7 @@ async def beat(engine: Engine) -> None:
     if cluster.membership.exclusion.standby and not await bootstrap.try_join(engine):
         return
     engine.coherence.marks.heartbeat_s = began_s
+    engine.coherence.registry_sync.record_heartbeat(began_s)
     if cluster.failover is not None:
         await cluster.failover.step(cluster.membership.me, cluster.membership.nodes)
 

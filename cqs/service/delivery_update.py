@@ -24,4 +24,4 @@ def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 async def apply(engine: Engine, before: Queue, after: Queue) -> None:
     """Waits until all nodes know of a saved change of the mode. Never raises."""
     if before.is_single_delivery != after.is_single_delivery:
-        await engine.coherence.registry_sync.wait_until_synced(is_dropped=False)
+        await engine.coherence.registry_sync.wait_until_synced()

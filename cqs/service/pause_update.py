@@ -24,4 +24,4 @@ async def apply(engine: Engine, before: Queue, after: Queue) -> None:
     """Wakes the waiting receives after a change of the pause was saved, and returns once all nodes know of it."""
     if before.paused_until_ms != after.paused_until_ms:
         engine.waiters.wake_all(after.uid)
-        await engine.coherence.registry_sync.wait_until_synced(is_dropped=False)
+        await engine.coherence.registry_sync.wait_until_synced()

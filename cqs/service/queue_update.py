@@ -59,8 +59,10 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             return current
         saved = msgspec.structs.replace(changed, version=current.version + 1)
         await layout_update.prepare(engine, current, saved)
-        await engine.coherence.registry_sync.announce_changing(current)
-        is_purge = saved.generation != current.generation
+        if is_purge := saved.generation != current.generation:
+            await engine.coherence.registry_sync.announce_retiring(current)
+        else:
+            await engine.coherence.registry_sync.announce_changing(current)
         if await _write(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
             engine.registry.put(saved)
             if is_purge:
@@ -115,7 +117,7 @@ async def drop(engine: Engine, queue: Queue) -> bool:
     a deleted queue left in the registry would accept messages that are gone after the next start. Raises
     StoreUnavailable, OutcomeUnknown."""
     newest = engine.registry.get_newest(queue)
-    await engine.coherence.registry_sync.announce_changing(newest)
+    await engine.coherence.registry_sync.announce_retiring(newest, is_deletion=True)
     return await _write(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
 
 

@@ -22,16 +22,27 @@ A purge may overlap with sends. A send uses the queue as it was when the send be
 Messages acknowledged before the purge began are gone after it, and messages sent after the purge was answered stay;
 concurrent ones may do either, as on SQS. Deduplication is recorded under the storage id, so a purged queue remembers no
 deduplication ids.
+
+In a cluster, a purge waits until no node acknowledges sends to the old generation (`cqs.coherence.registry_sync`). A
+deletion mostly leaves that wait to whoever uses the name again, so that tearing down many queues is quick:
+
+    node A                  store                       node C                      node B
+    ──────                  ─────                       ──────                      ──────
+    deletes, responds ════► the time; no queue                                      still sends to the old queue
+                            deleted lately ───────────► a create: announces, waits  learns of it, or loses its lease
+                            the new queue ◄════════════ stores it only now, since other calls then find it
 """
 
 from __future__ import annotations
 
+import asyncio
 import binascii
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 import msgspec
 
 from cqs import limits
+from cqs.coherence.registry_sync import SYNC_MS
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -41,16 +52,21 @@ from cqs.errors import (
     QueueNameExists,
     ServiceUnavailable,
     UnsupportedOperation,
+    after_a_write,
 )
+from cqs.features import WAITING_CREATES
 from cqs.options.table import BY_FIELD
-from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
+from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings, name_of_arn
 from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
 from cqs.service.tags import check_new_tags, log_unknown_tags
 from cqs.sharding.shard import shard_of
+from cqs.topic import KEPT_ACCOUNT
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
+RECENT_MS = 60_000
+"""How long a deletion makes a create of its name wait. That allows for slow writes and for clocks that differ."""
 
 
 async def create(
@@ -75,7 +91,10 @@ async def create(
     await _check_wait(engine, key)
     engine.cluster.membership.check()
     queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
+    dropped_ms = await _retire_deleted(engine, queue)
     created = await _create_ready(engine, queue)
+    with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
+        await _retire_deleted(engine, created, dropped_ms)
     log_unknown_tags(engine, created, tags)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
@@ -127,10 +146,12 @@ async def delete(engine: Engine, queue: Queue) -> None:
         was_there = await drop(engine, queue)
         gone = engine.registry.get_newest(queue)
         engine.wakeups.end(shard_of(gone), queue.uid)
-        is_dropped = await engine.coherence.registry_sync.forget(gone)
+        await engine.coherence.registry_sync.forget(gone)
         if was_there:
             await engine.coherence.registry_sync.announce_gone(queue)
-            await engine.coherence.registry_sync.wait_until_synced(is_dropped)
+            with after_a_write(f"{queue.name} was deleted, but other nodes may not know of it yet."):
+                if await _must_deletion_wait(engine, queue):
+                    await engine.coherence.registry_sync.retire_earlier(queue, is_gone=True)
     engine.listener.queue_deleted(queue)
     if not was_there:
         raise QueueDoesNotExist
@@ -152,11 +173,10 @@ async def purge(engine: Engine, queue: Queue) -> None:
 
     with reporting_in_doubt(engine, before):
         after = await edit(engine, before, change)
-        is_dropped = await engine.coherence.registry_sync.drop_cached(
-            msgspec.structs.replace(before, layout=after.layout)
-        )
+        await engine.coherence.registry_sync.drop_cached(msgspec.structs.replace(before, layout=after.layout))
         engine.waiters.wake_all(after.uid)
-        await engine.coherence.registry_sync.wait_until_synced(is_dropped)
+        with after_a_write(f"{queue.name} was purged, but other nodes may not know of it yet."):
+            await engine.coherence.registry_sync.retire_earlier(after)
     engine.listener.purged(after)
 
 
@@ -247,6 +267,37 @@ async def _create_ready(engine: Engine, queue: Queue) -> Queue:
     engine.registry.put(created)
     await engine.coherence.registry_sync.announce_changed(created)
     return created
+
+
+async def _retire_deleted(engine: Engine, queue: Queue, retired_ms: int = 0) -> int:
+    """Waits until no node sends to a deleted queue of this name, and returns the time of the last deletion. It does not
+    wait again for the deletion at `retired_ms`."""
+    if engine.cluster.is_standalone:
+        return 0
+    dropped_ms = await engine.store.dropped_ms(queue.key)
+    if dropped_ms != retired_ms and engine.clock.now_ms() - dropped_ms < RECENT_MS:
+        await engine.coherence.registry_sync.retire_earlier(queue)
+    return dropped_ms
+
+
+async def _must_deletion_wait(engine: Engine, queue: Queue) -> bool:
+    """Returns whether a later message may be meant to survive, although no create has waited. A send may create its
+    queue; another data centre may lack the time of the deletion; an older version's create does not wait; and a topic
+    keeps the copies for a queue that is gone."""
+    if not await engine.coherence.registry_sync.has_peers():
+        return False
+    if engine.tuning.is_auto_create_on or queue.account == KEPT_ACCOUNT or engine.cluster.homes is not None:
+        return True
+    try:
+        async with asyncio.timeout(SYNC_MS / 1_000):
+            return bool(await engine.cluster.find_nodes_without(WAITING_CREATES)) or await _is_subscribed(engine, queue)
+    except (CqsError, TimeoutError):
+        return True
+
+
+async def _is_subscribed(engine: Engine, queue: Queue) -> bool:
+    subscriptions = (one for topic in await engine.store.list_topics() for one in topic.subscriptions)
+    return any(name_of_arn(arn) == queue.key for one in subscriptions for arn in (one.endpoint, one.dead_letter_arn))
 
 
 def _check_same(existing: Queue, changes: dict[str, object]) -> Queue:

@@ -114,13 +114,14 @@ class WritePath:
 
     async def publish(self, parts: Sequence[tuple[Queue, Sequence[Message]]], epochs: Sequence[ObservedEpoch]) -> None:
         """Makes appended messages receivable. Nobody would ever read them if another node has purged or deleted the
-        queue, so it is read again when there is a sign of that (`cqs.coherence.registry_sync`)."""
+        queue, so it is read again unless this node's view rules that out (`cqs.coherence.registry_sync`). A shard that
+        is not ready has it read too, since a node of an older version drops the shard in place of waiting."""
         for queue, messages in parts:
             self.listener.sent(queue, messages)
         for (queue, messages), epoch in zip(parts, epochs, strict=True):
             put = self._put_together if queue.settings.is_fifo and not self.cluster.is_standalone else self.updates.put
             is_ready = await put(queue, self.entries.build_new(queue, messages), epoch)
-            if not self.cluster.is_standalone and (not is_ready or self.registry_sync.is_stale(queue.key)):
+            if not self.cluster.is_standalone and (not is_ready or self.registry_sync.may_be_retired(queue)):
                 with after_a_write(STORED):
                     await self.registry_sync.check_not_purged(queue)
 

@@ -43,4 +43,4 @@ async def apply(engine: Engine, before: Queue, after: Queue) -> None:
                 await coherence.filler.fill_for_peek(current)
     engine.waiters.wake_all(after.uid)
     if is_switched:
-        await coherence.registry_sync.wait_until_synced(is_dropped=False)
+        await coherence.registry_sync.wait_until_synced()

@@ -118,20 +118,21 @@ class Catalog:
             known = await self.find(queue.key)
             if known is None or known.uid != queue.uid:
                 return None
+            await self._note_dropped(queue, now_ms)
             write = Write(cql.DROP_QUEUE, (queue.account, queue.name, queue.uid, known.version))
             is_dropped, _ = await self._decide(queue.key, write, is_gone)
             if is_dropped:
-                await self._note_dropped(queue, now_ms)
                 return known
         raise StoreUnavailable(f"Queue {queue.name} was not deleted, because others kept changing it. Try again.")
 
     async def _note_dropped(self, queue: Queue, now_ms: int) -> None:
-        """Records when the queue was deleted. Never raises: the queue is gone, and whoever deleted it must be told so;
-        at worst its name can be reused too early."""
+        """Records the time of a deletion beforehand, so that whoever finds the name free also finds the time, even if
+        this node dies. Raises StoreUnavailable."""
         try:
             await self._session.write([Write(cql.NOTE_DROPPED, (queue.account, queue.name, now_ms))])
         except CqsError as error:
             _log.warning("dropped_queue_not_noted", queue=queue.name, reason=str(error))
+            raise StoreUnavailable(f"Queue {queue.name} was not deleted. Try again. {error}") from error
 
     async def dropped_ms(self, key: QueueName) -> int:
         """Returns when a queue of this name was deleted, or 0 if none was within DROPPED_KEPT_MS."""

@@ -149,7 +149,7 @@ class TestStore(OnCassandra):
         assert await store.move(queue, purged(target), [move]) == [move.message]
         assert await held(store, queue) == []
 
-    async def test_a_queue_that_is_dropped_is_dropped_though_that_can_not_be_noted(
+    async def test_a_queue_is_not_dropped_unless_that_is_noted(
         self, store: CassandraStore, queue: Queue, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         write = store.session.write
@@ -161,8 +161,9 @@ class TestStore(OnCassandra):
 
         monkeypatch.setattr(store.session, "write", not_noted)
 
-        assert await store.drop(queue, 1)
-        assert await store.find(queue.key) is None
+        with pytest.raises(StoreUnavailable):
+            await store.drop(queue, 1)
+        assert await store.find(queue.key) == queue
 
 
 @needs("java", "mvn")

@@ -30,4 +30,4 @@ async def test_a_send_to_the_purged_generation_is_refused(expired, monkeypatch):
 
     with pytest.raises(ServiceUnavailable, match="purged while"):
         await sender.send(queue, "after")
-    assert town.clock.now_ms() - began_ms == (SYNC_MS if expired == "purger" else 0)
+    assert town.clock.now_ms() - began_ms == SYNC_MS

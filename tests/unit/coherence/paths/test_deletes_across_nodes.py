@@ -17,7 +17,7 @@ from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import Bench, sleeping
+from tests.engine import Bench, no_pause, sleeping
 
 SECOND_MS = 1_000
 
@@ -135,7 +135,7 @@ async def test_a_mark_outlasts_a_beat_while_the_store_is_served_from_under_it() 
 
 async def received_after_a_purge(node: Bench, queue: Queue) -> tuple[Queue, Delivery]:
     """Purges the queue through that node, which then sends and receives a message; returns the queue, and it."""
-    await queues.purge(node.engine, queue)
+    await sleeping(node.engine, no_pause, queues.purge(node.engine, queue))
     purged = node.engine.registry.find(queue.key)
     await node.send(purged, "one")
     (one,) = await node.receive(purged, visibility_ms=SECOND_MS)

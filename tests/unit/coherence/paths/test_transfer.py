@@ -265,7 +265,7 @@ async def test_a_move_that_is_made_again_goes_to_what_was_purged_meanwhile(is_do
     a, b, orders, dead, handle = await with_unanswered_moves(is_done=is_done)
 
     async def purge(_: int) -> None:
-        await queues.purge(b.engine, orders)
+        await sleeping(b.engine, no_pause, queues.purge(b.engine, orders))
 
     while await sleeping(a.engine, purge, step(a.engine, handle)) is not None:
         pass

@@ -91,13 +91,14 @@ async def test_a_failed_read_fails_the_publish_and_drops_nothing(parts, call):
 @pytest.mark.parametrize("is_created_again", [False, True])
 @pytest.mark.parametrize(("name", "tags"), [("a", {}), ("a.fifo", {}), ("a", {"cqs:shards": "2"})])
 async def test_a_queue_that_the_other_node_deleted_is_gone_or_new(parts, name, tags, is_created_again):
-    _, a, b, _, _ = parts
+    town, a, b, _, _ = parts
     topic, dead = await create_topic(a, "news.fifo"), await a.create("dead.fifo")
     queue = await listen(a, topic, name, tags, dead_letters=dead.name)
     await publish(b, topic, "before")
     await queues.delete(a.engine, queue)
     queue = await a.create(name, tags) if is_created_again else dead
     await publish(b, topic, "after")
+    await town.pass_ms(1_000)
     assert await take_bodies(a, queue) == ["after"]
 
 
