@@ -87,6 +87,7 @@ EARLY_SCOPES = Feature(
     "early scopes", "Scopes set before their filters need", 1, False, ("Subscription.is_scope_early",)
 )
 WAITING_CREATES = Feature("waiting creates", "Deletions without a wait need", 1, False, ())
+LISTED_PRIMARIES = Feature("listed primaries", "Listed primaries need", 1, False, ("ListedServer.primary",))
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -36,8 +36,9 @@ class MemoryServer:
     def __init__(self, connector, name):
         self._connector, self._name = connector, name
         self.wakeups = LocalWakeups()
-        self.run_id = str(id(connector.caches[name])) if name in connector.caches else ""
-        self.required, self.doubted = "", []
+        self.run_id = next((one for one, cache in connector.caches.items() if cache is connector.caches.get(name)), "")
+        """The first name of its cache."""
+        self.reconnects = 0
         self.is_closed = False
 
     @property
@@ -63,11 +64,8 @@ class MemoryServer:
     async def report(self):
         return ServerReport(problems=(self.trouble,) if self.trouble else ())
 
-    def keep_from(self, run_id):
-        self.required = run_id
-
-    def doubt(self, run_id):
-        self.doubted.append(run_id)
+    def reconnect(self):
+        self.reconnects += 1
 
 
 class CacheLink:

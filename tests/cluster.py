@@ -74,7 +74,8 @@ class Town:
         self.servers = {one: self.make_cache() for one in servers if isinstance(one, str)}
         self.configured = configure(1, *(self.servers or [PLACE]))
         if not servers:
-            self.shared.server_lists = dict.fromkeys(DATACENTERS, msgspec.structs.replace(self.configured, revision=1))
+            primary = msgspec.structs.replace(self.configured.servers[0], primary=PLACE)
+            self.shared.server_lists = dict.fromkeys(DATACENTERS, self.configured.revise([primary]))
 
     @property
     def stored(self):

@@ -6,6 +6,7 @@ use ("out"). It also renews the router's lease, the time for which the list may 
     that is moving                   until every node has given up its former place: `settle`
     while its lease has run out      other nodes may have taken this one for dead, and moved the shard: `renew`
     while another list is in use     by nodes of an older version: `refusal`
+    on another process               than the primary that the list names: `is_usable`
 
 A refusal is a CacheUnavailable, like any other failure of the cache.
 """
@@ -30,6 +31,10 @@ from cqs.sharding.shard import Shard
 PINNED_S, _PIN_POLL_S = 0.5, 0.005
 _PLACES_MAX = 100_000
 _OUT = "is out: its queues are served by the other servers"
+_NOT_PRIMARY = (
+    "other nodes reach another server by this address: unless it is failing over, give all nodes addresses that lead "
+    "to the same servers"
+)
 
 
 class Place(NamedTuple):
@@ -49,6 +54,7 @@ class Router:
         self.connector = connector
         self._clock, self._now_s = clock, clock.monotonic_s
         self.configured = self.list = configured
+        self._primaries: dict[str, str] = {}
         self.refusal = ""
         """Why no server may be used; "" = they may."""
         self.is_store_failing = False
@@ -107,6 +113,8 @@ class Router:
             raise CacheUnavailable(f"Redis {place.name}: {self.refusal}")
         if place.shard.term > self._settled:
             raise CacheUnavailable(f"The queue is moving to Redis {place.name}.")
+        if (primary := self._primaries.get(place.name)) and primary != place.server.run_id:
+            raise CacheUnavailable(f"Redis {place.name}: {place.server.trouble or _NOT_PRIMARY}")
         if self._now_s() >= self._until_s and (shard.is_fifo or not self.is_store_failing):
             raise CacheUnavailable(
                 "This node can't use Redis until it has read the list of Redis servers from the store again."
@@ -140,6 +148,7 @@ class Router:
         """Switches to this list at once, and gives up the places that it changes. Receives that wait there look
         again."""
         before, self.list = self.list, servers
+        self._primaries = {server.name: server.primary for server in servers.servers if server.primary}
         for name, listed in servers.listed.items():
             known = before.listed.get(name)
             if name in self._connected and (known is None or (listed.is_added and known.url != listed.url)):
@@ -168,13 +177,22 @@ class Router:
         for name in [name for name in self._connected if name not in listed]:
             _keep(self._closing, self._connected.pop(name).close())
         left = [place for place in self._left[-_PLACES_MAX:] if listed.get(place.name) is place.server]
-        self._left = [place for place in left if not place.server.is_reached]
+        self._left = [place for place in left if not self.is_usable(place.name)]
         if len(self._left) < len(left):
-            _keep(self._closing, _drop([place for place in left if place.server.is_reached]))
+            _keep(self._closing, _drop([place for place in left if self.is_usable(place.name)]))
+
+    def is_usable(self, name: str) -> bool:
+        """Returns whether this node reaches the listed server's primary, and may use it."""
+        return self._connected[name].is_reached and not self._explain_refusal(name)
+
+    def _explain_refusal(self, name: str) -> str:
+        server = self._connected[name]
+        is_another = server.is_reached and self._primaries.get(name, server.run_id) != server.run_id
+        return self.refusal or (_NOT_PRIMARY if is_another else "")
 
     def list_lost(self) -> list[str]:
         """Returns the names of the servers that this node can't use now."""
-        return [name for name, server in self.servers.items() if self.refusal or not server.is_reached]
+        return [name for name in self.list.listed if not self.is_usable(name)]
 
     def list_short(self) -> list[str]:
         """Returns the names of the servers that have no memory left, or hardly any."""
@@ -182,22 +200,23 @@ class Router:
 
     def count_troubled(self) -> int:
         """Returns how many servers that are in can't (fully) serve their shards."""
-        return sum(bool(self.refusal or self._connected[name].trouble) for name in self.list.select(ServerState.IN))
+        inside = self.list.select(ServerState.IN)
+        return sum(bool(self._explain_refusal(name) or self._connected[name].trouble) for name in inside)
 
     @property
     def run_ids(self) -> Mapping[str, str]:
-        """The process last reached by each name."""
-        return {name: server.run_id for name, server in self.servers.items() if server.run_id}
+        """The process that this node reaches now by each name."""
+        return {name: server.run_id for name, server in self.servers.items() if server.is_reached}
 
     async def read_reports(self) -> dict[str, ServerReport]:
         """Returns the status of each server, queried concurrently. Being out counts as a problem, except for a server
         that is being added."""
         servers, out = self.servers, self.list.select(ServerState.OUT)
-        reports = {}
+        reports, refusals = {}, {name: self._explain_refusal(name) for name in servers}
         for name, report in zip(
             servers, await asyncio.gather(*(one.report() for one in servers.values())), strict=True
         ):
-            problems = (self.refusal, *report.problems, _OUT if name in out and out[name].outages else "")
+            problems = (refusals[name], *report.problems, _OUT if name in out and out[name].outages else "")
             reports[name] = msgspec.structs.replace(report, problems=tuple(filter(None, problems)))
         return reports
 

@@ -49,11 +49,8 @@ class CacheServer(Protocol):
     async def report(self) -> ServerReport:
         """Returns the server's current status; never raises."""
 
-    def keep_from(self, run_id: str) -> None:
-        """Allows only the process with this run id, which older nodes reach by the server's name; "" allows any."""
-
-    def doubt(self, run_id: str) -> None:
-        """Reconnects once unless it reaches this process, which newer nodes reach by the server's name."""
+    def reconnect(self) -> None:
+        """Drops its connection, and finds out anew where the address leads. Outstanding calls fail."""
 
 
 class Connector(Protocol):

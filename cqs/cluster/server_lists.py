@@ -33,7 +33,7 @@ import msgspec
 import structlog
 
 from cqs.cache.router import Router
-from cqs.cluster.server_splits import ServerSplits
+from cqs.cluster.primaries import Reconnects, choose_primary, revise_primaries
 from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ServerList, ServerState
 from cqs.store.coordination import Coordination, Node, is_older
@@ -50,7 +50,7 @@ class ServerLists:
     def __init__(self, coordination: Coordination, router: Router) -> None:
         self._coordination = coordination
         self.router = router
-        self._splits = ServerSplits(router)
+        self._reconnects = Reconnects(router)
         self._is_giving_way = self._is_replacing = False
         router.refusal = _UNREAD
 
@@ -59,7 +59,7 @@ class ServerLists:
         """Whether this node has nothing more to wait for from the next heartbeats: it can use its servers, or has given
         way to an older node's list."""
         router = self.router
-        is_usable = not router.refusal and router.is_settled and self._splits.is_settled
+        is_usable = not router.refusal and router.is_settled and self._reconnects.is_settled
         return (self._is_giving_way or is_usable) and not self._is_replacing
 
     def describe(self, me: Node) -> Node:
@@ -84,12 +84,13 @@ class ServerLists:
                 revision=found.revision,
                 servers=list(found.select(ServerState.IN)),
                 out=list(found.select(ServerState.OUT)),
+                primaries={name: server.primary for name, server in found.listed.items()},
                 configured=list(self.router.configured.listed),
             )
 
     async def follow(self, me: Node, others: Sequence[Node], until_s: float) -> None:
-        """Updates the router from the other nodes' heartbeats, and stores a new list if the configuration calls for
-        one. `others` were read after `read`; the heartbeat before that holds until `until_s`."""
+        """Updates the router from the other nodes' heartbeats, and stores a new list if the configuration or a new
+        primary calls for one. `others` were read after `read`; the heartbeat before that holds until `until_s`."""
         router, users = self.router, [node for node in others if node.servers]
         rivals = [node for node in users if LIVE_SERVERS.name not in node.features and node.servers != router.list.text]
         winner = next((node for node in rivals if _has_precedence(node, me, router.list.text)), None)
@@ -102,10 +103,12 @@ class ServerLists:
             router.refusal = _WAITING if any(node.is_open for node in rivals) else ""
         router.renew(until_s)
         router.settle(min([router.list.revision, *(node.revision for node in others if node.configuration)]))
-        self._splits.check(me, users)
-        proposed = (
-            None if winner and not router.list.revision else _propose(router, me, others, has_rivals=bool(rivals))
-        )
+        self._reconnects.check(users)
+        proposed = None
+        if router.list.revision or not winner:
+            proposed = _propose(router, me, others, has_rivals=bool(rivals)) or revise_primaries(
+                router.list, [me, *users]
+            )
         self._is_replacing = proposed is not None
         if proposed is not None:
             await self._coordination.replace_server_list(proposed)
@@ -117,7 +120,10 @@ def _propose(router: Router, me: Node, others: Sequence[Node], *, has_rivals: bo
     (terms)."""
     stored, own = router.list, router.configured
     if not stored.revision:
-        servers = tuple(msgspec.structs.replace(server, term=int(has_rivals)) for server in own.servers)
+        servers = tuple(
+            msgspec.structs.replace(server, term=int(has_rivals), primary=choose_primary(server, [me, *others]))
+            for server in own.servers
+        )
         return msgspec.structs.replace(own, revision=1, servers=servers)
     if own.version > stored.version:
         return stored.reconfigure(own)

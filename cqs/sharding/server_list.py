@@ -18,7 +18,7 @@ failed server. When the members change, all ranks may shift, and every shard abo
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from hashlib import blake2b
 
@@ -50,11 +50,14 @@ class ListedServer(msgspec.Struct, frozen=True, kw_only=True):
     URL from there."""
     state: ServerState = ServerState.IN
     term: int = 0
-    """The revision at which it last gained or lost its shards."""
+    """The revision at which it last gained or lost its shards, or got another primary."""
     since_ms: int = 0
     """When its state began; 0 = as configured."""
     outages: int = 0
     """How often it has failed in short succession."""
+    primary: str = ""
+    """The run id of the only process that may be used by this name (`cqs.cluster.primaries`). It is "" until a node has
+    reached one, and older versions drop it when they write the list."""
 
 
 class ServerList(msgspec.Struct, frozen=True, kw_only=True):
@@ -122,13 +125,15 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
                 return name, term
         raise AssertionError("no server is in")
 
-    def revise(self, changed: Iterable[ListedServer]) -> ServerList:
-        """Returns the next revision, with these servers added or replaced; it sets their terms."""
+    def revise(self, changed: Iterable[ListedServer], renewed: Collection[str] = ()) -> ServerList:
+        """Returns the next revision, with these servers added or replaced. Those that gain or lose their shards begin a
+        new term, and so do those named in `renewed`."""
         revision, servers = self.revision + 1, {server.name: server for server in self.servers}
         for server in changed:
             before = servers.get(server.name) or ListedServer(name=server.name, state=ServerState.REMOVED)
             is_moving = (before.state is ServerState.IN) != (server.state is ServerState.IN)
-            servers[server.name] = msgspec.structs.replace(server, term=revision if is_moving else before.term)
+            term = revision if is_moving or server.name in renewed else before.term
+            servers[server.name] = msgspec.structs.replace(server, term=term, primary=server.primary or before.primary)
         kept = [server for server in servers.values() if server.state is not ServerState.REMOVED or server.term]
         if sum(server.state is ServerState.REMOVED for server in kept) > REMOVED_MAX:
             kept = [msgspec.structs.replace(one, term=revision) for one in kept if one.state is not ServerState.REMOVED]

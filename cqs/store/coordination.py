@@ -50,7 +50,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     features: tuple[str, ...] = ()
     """The names of the stored features that the node's version knows (`cqs.features`)."""
     lost: tuple[str, ...] = ()
-    """The Redis servers that this node can't reach."""
+    """The Redis servers that this node can't use."""
     servers: str = ""
     """The `text` of the list of Redis servers that the node uses; "" = it uses none."""
     revision: int = 0
@@ -60,7 +60,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the list of Redis servers in the node's settings. It is "" if the node has no list, has left, or is of
     an older version."""
     run_ids: dict[str, str] = {}
-    """The run id of the Redis server that the node last reached under each listed name."""
+    """The run id of the process that the node reaches by each listed name, even if it may not use it. Older versions
+    also give the last one of a server that they have lost."""
     private_cache: str = ""
     """Identifies its cache if only its own workers share it; "" = it uses shared Redis servers, or is older."""
     load: Report | None = None

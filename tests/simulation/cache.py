@@ -3,18 +3,22 @@
 As with Redis, a connection carries its calls in order, and the loss of one fails all that are outstanding. Those that a
 paused server has accepted still take effect when it resumes. Calls outwait a short stall, and a take or a release that
 has failed is given back on the next connection.
+
+After a failover, an address has two writable copies: a connection stays with the one that it has reached.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Callable
 from copy import copy, deepcopy
 
 from cqs.cache.interface import Residency, ServerReport, Taken
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import FILL_LEASE_MS
+from cqs.cache.redis.call_counter import CallCounter
 from cqs.cache.redis.server import GRACE_TIMEOUTS
 from cqs.clock import Clock
 from cqs.errors import CacheUnavailable
@@ -38,6 +42,8 @@ class SharedCache(MemoryCache):
         super().__init__(clock, rng, body_budget_bytes)
         self._filled_s: dict[Shard, float] = {}
         self._fill_ends_ms: dict[Shard, int] = {}
+        self.calls: Counter[int] = Counter()
+        """By the number of the link."""
 
     @property
     def is_used(self) -> bool:
@@ -89,7 +95,13 @@ class CacheHost:
         self.links: list[CacheLink] = []
         self.is_paused = False
         self.backlog: list[Callable[[], object]] = []
-        self._runs = 0
+        self._runs = self.link_count = 0
+        self.others: dict[str, SharedCache] = {}
+        """The other copies that open connections lead to, by the run id that those have seen."""
+        self.misled: dict[str, str] = {}
+        """The nodes whose new connections also lead to one of those, and its run id."""
+        self.switched: set[str] = set()
+        """The run ids of those whose connections a proxy has led elsewhere, which the next look shows."""
         self.start()
 
     def start(self) -> None:
@@ -117,6 +129,21 @@ class CacheHost:
             link.disconnect()
         self.begin_incarnation()
 
+    def promote(self, left: SharedCache) -> str:
+        """New connections reach another process, and open ones `left`. Returns the run id that those know."""
+        former = self.run_id
+        self.others[former] = left
+        self.start()
+        return former
+
+    def demote(self, run_id: str) -> None:
+        self.network.touch(self.name)
+        del self.others[run_id]
+        self.misled = {node: its for node, its in self.misled.items() if its != run_id}
+
+    def find(self, run_id: str) -> SharedCache | None:
+        return self.cache if run_id == self.run_id else self.others.get(run_id)
+
     def begin_incarnation(self) -> None:
         """To the scripts, a shard of another incarnation is absent."""
         self.flush()
@@ -129,14 +156,17 @@ class CacheHost:
             self.backlog.pop(0)()
 
     def execute(self, caller: CacheLink, name: str, args: tuple, named: dict, *, is_late: bool = False):
-        self.cache.end_abandoned_fills()
-        result = finish(getattr(self.cache, name)(*args, **named))
+        cache = self.find(caller.run_id) or self.cache
+        cache.end_abandoned_fills()
+        result = finish(getattr(cache, name)(*args, **named))
+        cache.calls[caller.number] += 1
+        caller.counter.accept(cache.calls[caller.number])
         self.network.trace.add(caller.node, f"{self.name}.{name}", (*args, named) if named else args, result)
         if name == "take" and (result.received or result.dead):
-            self.on_take(result, self.cache.describe(args[0], self.name))
+            self.on_take(result, cache.describe(args[0], self.name))
         if name in _FREEING or (name == "take" and result.revealed):
             for link in self.links:
-                if is_late or link is not caller:
+                if link.run_id == caller.run_id and (is_late or link is not caller):
                     link.notify(args[0])
         return result
 
@@ -155,6 +185,8 @@ class CacheLink:
         self._owed: list[tuple] = []
         """The arguments of each `give_back` that waits for the server."""
         self.run_id = ""
+        host.link_count += 1
+        self.number, self.counter = host.link_count, CallCounter()
         self._connection = 0
         self._free_ms = 0
         """When the last request arrives, or the last lost one is given up."""
@@ -187,7 +219,7 @@ class CacheLink:
         await asyncio.sleep((self._free_ms - now_ms) / 1_000)
         if network.traps:
             await network.spring_traps(self.node, name, is_after=False)
-        if connection != self._connection or host.run_id != self.run_id:
+        if connection != self._connection or not host.find(self.run_id):
             fate = Fate.REFUSED
         elif (self.node, host.name) in network.cuts:
             fate = network.rng.choice((Fate.LOST, Fate.REFUSED))
@@ -196,6 +228,7 @@ class CacheLink:
             return await self._call_paused(connection, name, args, named)
         if fate in (Fate.FINE, Fate.SLOW, Fate.UNANSWERED):
             result = host.execute(self, name, args, named)
+            fate = Fate.UNANSWERED if self.counter.has_fallen else fate
             if network.traps:
                 await network.spring_traps(self.node, name, is_after=True)
             if fate is not Fate.UNANSWERED:
@@ -204,9 +237,11 @@ class CacheLink:
         raise self._give_up(connection, name, args, fate)
 
     async def _call_paused(self, connection: int, name: str, args: tuple, named: dict):
-        results, is_given_up = [], False
+        results, is_given_up, run_id, counter = [], False, self.run_id, self.counter
 
         def execute() -> None:
+            if run_id != self.run_id or not self._host.find(run_id):
+                return
             results.append(self._host.execute(self, name, args, named))
             if is_given_up:
                 self._undo(name, args, results[0])
@@ -215,7 +250,7 @@ class CacheLink:
         self._host.backlog.append(execute)
         for _ in range(GIVE_UP_MS // PAUSED_POLL_MS):
             await asyncio.sleep(PAUSED_POLL_MS / 1_000)
-            if results:
+            if results and not counter.has_fallen:
                 return results[0]
             if connection != self._connection:
                 break
@@ -235,9 +270,12 @@ class CacheLink:
         self._network.touch(self.node)
         self._owe(name, args)
         if connection == self._connection:
-            self.disconnect()
-            asyncio.get_running_loop().call_later(RECONNECT_S, lambda: self in self._host.links and self._look())
+            self.reconnect()
         return CacheUnavailable(f"{name}: {fate.value}")
+
+    def reconnect(self) -> None:
+        self.disconnect()
+        asyncio.get_running_loop().call_later(RECONNECT_S, lambda: self in self._host.links and self._look())
 
     def disconnect(self) -> None:
         self._is_connected, self._free_ms = False, 0
@@ -279,20 +317,18 @@ class CacheLink:
         host = self._host
         if not host.run_id or host.is_paused or (self.node, host.name) in self._network.cuts:
             return False
-        has_missed_wakeups, self._missed_looks = not self.is_reached or self.run_id != host.run_id, 0
-        if not self._is_connected or self.run_id != host.run_id:
+        is_kept = self._is_connected and host.find(self.run_id) and self.run_id not in host.switched
+        has_missed_wakeups, self._missed_looks = not (self.is_reached and is_kept), 0
+        if not is_kept:
+            former = self.run_id
             self.disconnect()
-            self._is_connected, self.run_id = True, host.run_id
+            self._is_connected, self.run_id = True, host.misled.get(self.node, host.run_id)
+            self.counter = self.counter if self.run_id == former else CallCounter()
         while self._owed:
             host.execute(self, "give_back", self._owed.pop(), {}, is_late=True)
         if has_missed_wakeups and self._waiters is not None:
             self._waiters.wake_first(lambda _: True)
         return True
-
-    def keep_from(self, run_id: str) -> None:
-        """A name leads all nodes to the same server."""
-
-    doubt = keep_from
 
     def attach(self, sleepers) -> None:
         self._waiters = sleepers

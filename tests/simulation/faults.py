@@ -154,6 +154,36 @@ def revert_cache(world: Simulation, node: SimulatedNode):
 
 
 @contextmanager
+def promote_replica(world: Simulation, node: SimulatedNode):
+    """The old primary takes writes until the end. One node loses its connection, and finds the new one. The others may
+    find the old one even if they reconnect, as from a Sentinel or a name server that is behind."""
+    host = _pick_host(world, node)
+    former = host.run_id and host.promote(host.cache)
+    if former and world.rng.random() < 0.5:
+        host.misled |= {name: former for name in world.nodes if name != node.name}
+    for link in host.links:
+        if link.node == node.name:
+            link.reconnect()
+    yield
+    if former:
+        host.demote(former)
+
+
+@contextmanager
+def switch_proxy(world: Simulation, node: SimulatedNode):
+    """At the end, open connections lead to a replica with the data of the beginning. A node whose counter can't show
+    that, as guarantees.md says, loses its connection instead."""
+    host = _pick_host(world, node)
+    cache, replica = host.cache, host.cache.take_snapshot()
+    yield
+    if host.run_id and host.cache is cache:
+        for link in host.links:
+            if not 0 < replica.calls[link.number] < cache.calls[link.number]:
+                link.reconnect()
+        host.switched.add(host.promote(replica))
+
+
+@contextmanager
 def change_servers(world: Simulation, node: SimulatedNode):
     """An operator removes a server that is listed, or adds one that is not."""
     name = _pick_host(world, node).name
@@ -199,7 +229,10 @@ FAULTS = [
     kill_node, stop_node, pause_node, cut_off_from_store, cut_off_from_cache, kill_cache, flush_cache, pause_cache,
     change_servers, disturb_store, disturb_cache, lose_partition,
 ]  # fmt: skip
-_ADDED_BY_PLANS = (part_datacenters, move_traffic, kill_leader, stall_and_flush, stall_caches, revert_cache)
+_ADDED_BY_PLANS = (
+    part_datacenters, move_traffic, kill_leader, stall_and_flush, stall_caches, revert_cache, promote_replica,
+    switch_proxy,
+)  # fmt: skip
 _BY_NAME = {fault.__name__: fault for fault in (*FAULTS, *_ADDED_BY_PLANS)}
 
 

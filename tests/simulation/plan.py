@@ -88,7 +88,7 @@ def draw_plan(seed: int) -> Plan:
 
 
 def _add_cache_faults(rng: random.Random, plan: Plan) -> Plan:
-    added = [name for name in ("stall_caches", "revert_cache") if rng.random() < 0.2]
+    added = [name for name in ("stall_caches", "revert_cache", "promote_replica", "switch_proxy") if rng.random() < 0.2]
     return replace(plan, faults=(*plan.faults, *added))
 
 

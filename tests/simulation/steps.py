@@ -107,6 +107,14 @@ SLOW_FILLS = Plan(
     queues=(STANDARD,), faults=("flush_cache",) * 2, calls=(("put",),), duration_s=10.0, gap_s=1.0,
     lengths_s=(0.3, 1.0), pause_s=0.05, store_ms=(*[3] * 9, 900),
 )  # fmt: skip
+FAILOVERS = Plan(
+    queues=(FIFO,), faults=("promote_replica",) * 2, calls=(("take",), ("put",)), duration_s=20.0, gap_s=5.0,
+    lengths_s=(3.0, 12.0), pause_s=0.1,
+)  # fmt: skip
+PROXY_SWITCHES = Plan(
+    queues=(FIFO,), faults=("switch_proxy",) * 2, calls=(("put",),), duration_s=30.0, gap_s=4.0, lengths_s=(1.0,),
+    pause_s=0.1,
+)  # fmt: skip
 
 STEPS = {
     "dirty set": Step("coherence.recovery.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
@@ -175,6 +183,8 @@ STEPS = {
     "wait for all revisions": Step(
         "cache.router.Router.settle", lambda real: lambda router, _: real(router, router.list.revision), (MOVED,)
     ),
+    "listed primaries": Step("cluster.primaries._get_process", returns(""), plan=FAILOVERS),
+    "call counter": Step("cache.redis.call_counter.CallCounter.accept", returns(True), plan=PROXY_SWITCHES),
     "shards by group": Step("sharding.routing.is_routed_by_group", returns(False), (SHARDS, FIFO)),
     "retirement of shards": Step("service.shards.drain.step", answers(), (SHARDS, STANDARD)),
     "one winner of a pop": Step("coherence.paths.pop_path.PopPath._remove", _let_all_win, (SINGLE, "stall_and_flush")),

@@ -7,12 +7,11 @@ import pytest
 
 from cqs.cluster.membership import LEASE_S, NODE_TTL_MS
 from cqs.cluster.server_changes import add_server
-from cqs.cluster.server_splits import SPLIT_HEARTBEATS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCoordination, Node
-from tests.cluster import PLACE, Town, configure
+from tests.cluster import Town, configure
 
 SHARDS = [Shard(number) for number in range(1, 40)]
 
@@ -27,7 +26,7 @@ def is_served(bench, shard):
 
 async def beat_as_older_version(town, text, *, started_ms=0, is_open=True):
     node = Node(name="old", started_ms=started_ms, beat_ms=town.clock.now_ms(), is_open=is_open, servers=text)
-    node = msgspec.structs.replace(node, run_ids={name: str(id(cache)) for name, cache in town.servers.items()})
+    node = msgspec.structs.replace(node, run_ids={name: name for name in town.servers})
     await MemoryCoordination(town.shared).beat(node, NODE_TTL_MS)
 
 
@@ -35,7 +34,8 @@ async def test_the_first_node_stores_its_configuration_under_the_keys_of_older_v
     town = Town("x", "y")
     a = await town.node("a")
 
-    assert town.stored == msgspec.structs.replace(town.configured, revision=1)
+    servers = tuple(msgspec.structs.replace(one, primary=one.name) for one in town.configured.servers)
+    assert town.stored == msgspec.structs.replace(town.configured, revision=1, servers=servers)
     assert [a.router.route(shard).shard for shard in SHARDS] == SHARDS
     assert a.engine.cluster.membership.me.servers == town.configured.configuration
 
@@ -180,40 +180,6 @@ async def test_a_changed_list_outranks_an_older_version_and_waits_only_if_that_s
         found.append(is_served(a, SHARDS[0]))
 
     assert found == [True, False, True]
-
-
-async def test_of_two_nodes_that_reach_two_servers_by_one_name_the_younger_keeps_from_its_own():
-    town = Town()
-    first = (await town.node("b")).router.servers[PLACE]
-    town.clock.advance_ms(1)
-    late = (await town.node("a")).router.servers[PLACE]
-    late.run_id = "other"
-
-    for _ in range(SPLIT_HEARTBEATS + 2):
-        await town.beat()
-
-    assert (first.required, late.required) == ("", first.run_id)
-    assert (first.doubted, late.doubted) == (["other"], [])
-    first.run_id = "other"
-    await town.beat("b", "a")
-    assert late.required == ""
-
-
-async def test_nodes_that_see_a_server_restart_one_after_the_other_reach_one_server():
-    town = Town()
-    first = (await town.node("a")).router.servers[PLACE]
-    town.clock.advance_ms(1)
-    late = (await town.node("b")).router.servers[PLACE]
-    town.lost["a"].append(PLACE)
-    late.run_id = "restarted"
-    for _ in range(SPLIT_HEARTBEATS + 1):
-        await town.beat()
-    assert late.required == ""
-    town.lost["a"].clear()
-    first.run_id = "restarted"
-    await town.beat("a", "b")
-
-    assert late.required == ""
 
 
 async def test_a_node_that_leaves_is_not_waited_for():
