@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from cqs.cache.redis import scripts
+from cqs.cache.redis.call_counter import add_counter
 from cqs.cache.redis.connection import Connection
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.reactor import LoopConnection
@@ -30,7 +31,7 @@ NODE: ContextVar[str] = ContextVar("node", default="")
 _STATEMENT: ContextVar[str] = ContextVar("statement", default="driver")
 _OPTIONS = 5
 _STATEMENTS = {one: name for name, one in vars(statements).items() if isinstance(one, statements.Statement)}
-_SCRIPTS = {scripts.load(name).sha: name for name in scripts.NAMES}
+_SCRIPTS = {add_counter(scripts.load(name)).sha: name for name in scripts.NAMES}
 _Call = Callable[..., Any]
 
 

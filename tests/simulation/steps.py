@@ -6,6 +6,7 @@ A step that matters in fewer than one such run in a hundred has a `plan` that pr
 
 from __future__ import annotations
 
+import dataclasses
 import pkgutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -111,6 +112,7 @@ FAILOVERS = Plan(
     queues=(FIFO,), faults=("promote_replica",) * 2, calls=(("take",), ("put",)), duration_s=20.0, gap_s=5.0,
     lengths_s=(3.0, 12.0), pause_s=0.1,
 )  # fmt: skip
+PURGES_IN_FAILOVERS = dataclasses.replace(FAILOVERS, queues=(STANDARD,), operations=12)
 PROXY_SWITCHES = Plan(
     queues=(FIFO,), faults=("switch_proxy",) * 2, calls=(("put",),), duration_s=30.0, gap_s=4.0, lengths_s=(1.0,),
     pause_s=0.1,
@@ -162,6 +164,7 @@ STEPS = {
     ),
     "reread of a queue": Step(_SYNC + "reread", answers(lambda _, queue: queue), (OPERATOR,)),
     "wait after a purge": Step(_SYNC + "wait_until_synced", answers(), (OPERATOR, TWO_DATACENTERS)),
+    "wait after a purge in a failover": Step(_SYNC + "wait_until_synced", answers(), plan=PURGES_IN_FAILOVERS),
     "announcements": Step("cluster.announcements.Announcements.publish", answers(), (OPERATOR,)),
     "leader near the caches": Step(
         "cluster.membership.Membership.is_another_better_connected", returns(False), ("cut_off_from_cache for good",)

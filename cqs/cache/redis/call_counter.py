@@ -18,33 +18,14 @@ from __future__ import annotations
 from functools import cache
 
 from cqs.cache.redis.script import Script
-
-KEY = "cqs:calls"
-"""A hash of the counters, by caller. It has no expiry, so no policy for volatile keys evicts it."""
-CALLERS_MAX = 4_096
-"""Each start of a node adds a caller. Beyond so many, all counters begin anew."""
-# The counter is written last, since a full server refuses only a script that has written nothing yet. For the same
-# reason, the HDEL lets it be written there.
-_BEFORE = "local caller = table.remove(ARGV) local function run() "
-_AFTER = f"""
-end
-local reply, count = run(), redis.pcall('HINCRBY', '{KEY}', caller, '1')
-if type(count) ~= 'number' then
-  redis.call('HDEL', '{KEY}', '')
-  count = redis.call('HINCRBY', '{KEY}', caller, '1')
-end
-if count == 1 and redis.call('HLEN', '{KEY}') > {CALLERS_MAX} then
-  redis.call('UNLINK', '{KEY}')
-end
-return {{ count, reply or false }}
-"""
+from cqs.cache.redis.scripts import read_text
 
 
 @cache
 def add_counter(script: Script) -> Script:
     """Returns a script that takes its caller's name as a further argument, and replies with the caller's counter and
-    the original's reply."""
-    return Script(_BEFORE + script.text.decode() + _AFTER)
+    the original's reply. The calls of the caller "" are not counted."""
+    return Script(f"local function run() {script.text.decode()}\nend\n{read_text('count_call')}")
 
 
 class CallCounter:

@@ -23,7 +23,7 @@ import asyncio
 import contextlib
 import random
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 
 import hiredis
 from redis.exceptions import InvalidResponse, RedisError
@@ -33,14 +33,12 @@ from cqs.cache.redis.replies import (
     ConnectionLost,
     NoRoom,
     Reply,
-    UnknownScript,
     describe,
     in_words,
     is_reply,
     translate,
     unasked,
 )
-from cqs.cache.redis.script import Script
 from cqs.cache.redis.sentinel import find_master
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
@@ -143,13 +141,6 @@ class Connection:
         if not self._is_ready:
             raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
         return self._send(*command)
-
-    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
-        """Runs the script in one round trip; sends its text if Redis does not know it yet."""
-        try:
-            return await self.call(b"EVALSHA", script.sha, len(keys), *keys, *arguments)
-        except UnknownScript:
-            return await self.call(b"EVAL", script.text, len(keys), *keys, *arguments)
 
     def _send(self, *command: Word) -> asyncio.Future[Reply]:
         if self._driver is None:

@@ -116,6 +116,7 @@ class RedisCacheServer:
         self.link = link
         self.cache = cache
         self.wakeups = wakeups
+        link.on_replaced = wakeups.resubscribe
 
     @property
     def run_id(self) -> str:
@@ -152,8 +153,5 @@ class RedisCacheServer:
             msgspec.structs.replace(report, problems=(*report.problems, refusal)) if is_answered and refusal else report
         )
 
-    def keep_from(self, run_id: str) -> None:
-        self.link.required = run_id
-
-    def doubt(self, run_id: str) -> None:
-        self.link.doubted = run_id
+    def reconnect(self) -> None:
+        self.link.link.give_up("other nodes reach another server by this address", is_refused=True)

@@ -55,6 +55,7 @@ LEFT_MAX = 16
 _UNMARKED = "-"
 _LOOK = Script(
     read_text("server_keys")
+    + read_text("counters")
     + CLAIM_INDEX
     + """
 local is_swept = ARGV[10] == '1'
@@ -74,6 +75,7 @@ if origin ~= '' and origin ~= ARGV[5] then
 end
 write_key(KEYS[1], mark, ARGV[3], is_swept)
 write_key(KEYS[2], ARGV[5], ARGV[3], is_swept)
+keep_counters(is_swept)
 local is_guest = claim_index(KEYS[3], KEYS[4], ARGV[8], ARGV[9] == '1', ARGV[3], is_swept)
 local overdue = redis.call('EXISTS', EXPIRIES) == 1 and redis.call('ZCOUNT', EXPIRIES, '-inf', clock_ms) or 0
 return {mark, is_guest, overdue}
@@ -102,6 +104,10 @@ class Incarnation:
 
     def new_mark(self) -> str:
         return f"{self._rng.getrandbits(64):016x}"
+
+    def forget_origin(self) -> None:
+        """Makes the next look distrust the server's data if the server has no origin stored."""
+        self._origin = "unknown"
 
     def tick(self) -> None:
         """Records that this node is awake, so that a suspension shows as a gap. Must be called several times per

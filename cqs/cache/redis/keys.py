@@ -3,6 +3,7 @@
     cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
     cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
+    cqs:calls                                       a counter for each node, see `call_counter`
     cqs:expiries   cqs:vesting[:<id>]:swept         on a server that may evict keys, see `expiry`
 
 The term is a number that changes whenever the shard moves to another server. The vesting index orders shards by their
@@ -30,7 +31,8 @@ LIFE = b"cqs:life"
 ORIGIN = b"cqs:origin"
 OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
 EXPIRIES, SWEPT_VESTING = b"cqs:expiries", b"cqs:vesting:swept"
-SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, EXPIRIES, SWEPT_VESTING)
+CALLS = b"cqs:calls"
+SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, CALLS, EXPIRIES, SWEPT_VESTING)
 """The keys that exist once on each server, and belong to no shard."""
 NEWS = b"cqs:news"
 """Channel that every node hears: `filled <shard>`, `ended <queue uid>`."""

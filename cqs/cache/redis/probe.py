@@ -14,6 +14,7 @@ from typing import cast
 
 from cqs.cache.interface import Counts, Entry, Outcome, TakeRequest
 from cqs.cache.redis.cache import RedisCache
+from cqs.cache.redis.call_counter import add_counter
 from cqs.cache.redis.connection import Send
 from cqs.cache.redis.expiry import name_incarnation
 from cqs.cache.redis.replies import NoRoom, Refused, Reply
@@ -49,7 +50,7 @@ async def probe_scripts(send: Send, is_swept: bool = False) -> bool:
 
 
 async def _load_scripts(send: Send) -> None:
-    scripts = all_scripts()
+    scripts = list(map(add_counter, all_scripts()))
     await send(b"EVAL", b"return 1", 0)  # The way of a script that the server has forgotten.
     known = cast("list[int]", await send(b"SCRIPT", b"EXISTS", *(script.sha for script in scripts)))
     for script, is_known in zip(scripts, known, strict=True):
@@ -100,7 +101,8 @@ class _Runner:
         self.run_id = run_id
 
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
-        return await self._send(b"EVALSHA", script.sha, len(keys), *keys, *arguments)
+        counted = await self._send(b"EVALSHA", add_counter(script).sha, len(keys), *keys, *arguments, b"")
+        return cast("list[Reply]", counted)[1]
 
     async def regained(self) -> bool:
         return False

@@ -5,6 +5,7 @@ changes whenever its data may be stale (`cqs.cache.redis.incarnation`), and reje
 (`cqs.cache.redis.health`), with the reason. A process that has not passed the probe (`cqs.cache.redis.probe`), or where
 a script has failed since, must pass it. All this is repeated every LOOK_S: a server that has become a replica, say, or
 has begun to refuse scripts is given up within a second, and its shards are served from the store until it is fixed.
+In between, each reply shows whether the server still has this node's earlier calls (`cqs.cache.redis.call_counter`).
 
 Content is kept up to a budget for the server's total memory: the value in the last INFO plus what this node has put
 since. So nothing is counted per shard, and nothing drifts when keys expire; with N nodes, the budget may be exceeded by
@@ -20,8 +21,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import secrets
 from collections.abc import Callable, Sequence
 from time import monotonic
+from typing import Any
 
 import msgspec
 import structlog
@@ -29,6 +32,7 @@ import structlog
 from cqs.cache.interface import ServerReport
 from cqs.cache.overflow import CAPACITY_MIN
 from cqs.cache.redis.breaker import Breaker
+from cqs.cache.redis.call_counter import CallCounter, add_counter
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.expiry import sweep
 from cqs.cache.redis.health import (
@@ -46,9 +50,8 @@ from cqs.cache.redis.health import (
     why_full,
 )
 from cqs.cache.redis.incarnation import Incarnation, end_incarnation
-from cqs.cache.redis.keys import LIFE
 from cqs.cache.redis.probe import probe_scripts
-from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, in_words
+from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, UnknownScript, in_words
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.sharing import name_guest_index
 from cqs.cache.redis.url import Address
@@ -61,7 +64,7 @@ GRACE_TIMEOUTS = 2
 CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
 ENTRY_BYTES = 500
 """About what a FIFO message takes without its content; a standard one takes less."""
-_ELSEWHERE = "other nodes reach another server by this address: give all nodes addresses that lead to the same servers"
+_SWITCHED = "the connection has come to lead to another copy of the data"
 _log = structlog.get_logger("cqs.redis")
 
 
@@ -83,10 +86,9 @@ class RedisServer:
         self.link = Connection(address, rng, self._greet, timeout_s, grace_s=GRACE_TIMEOUTS * timeout_s)
         self.process = ""
         """The run id that the server last gave."""
-        self.required = ""
-        """The run id that older nodes reach by this server's name, if it is another; no other process is used."""
-        self.doubted = ""
-        """The run id that newer nodes reach by this server's name. If this node reaches another, it reconnects once."""
+        self.on_replaced: Callable[[], None] = lambda: None
+        """Is called when the address has led to another process."""
+        self._caller, self._counter = secrets.token_hex(8).encode(), CallCounter()
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""
@@ -106,15 +108,11 @@ class RedisServer:
 
     @property
     def is_reached(self) -> bool:
-        return self._is_answering and not self._breaker.is_open and not self._is_elsewhere
+        return self._is_answering and not self._breaker.is_open
 
     @property
     def _is_answering(self) -> bool:
         return self.link.is_connected and not self.link.is_silent
-
-    @property
-    def _is_elsewhere(self) -> bool:
-        return self.required not in ("", self.process)
 
     @property
     def memory_ratio(self) -> float:
@@ -141,14 +139,18 @@ class RedisServer:
         if self._guest_index:
             keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
         breaker = self._breaker
-        if self.required and self._is_elsewhere:
-            raise CacheUnavailable(f"Redis {self.address}: {_ELSEWHERE}")
         if not breaker.may_call(_now_ms()):
             raise CacheUnavailable(
                 f"Redis {self.address} failed a moment ago, so calls to it are paused: {self.link.reason}"
             )
+        script, counter, words = add_counter(script), self._counter, (len(keys), *keys, *arguments, self._caller)
         try:
-            reply = await self.link.run(script, keys, arguments)
+            try:
+                counted: Any = await self.link.call(b"EVALSHA", script.sha, *words)
+            except UnknownScript:
+                counted = await self._run_unknown(script, words)
+            if not counter.accept(counted[0]):
+                raise self._leave_copy()
         except Refused as error:
             breaker.succeeded()
             if not isinstance(error, NoRoom):
@@ -166,7 +168,22 @@ class RedisServer:
             breaker.abandoned()
             raise
         breaker.succeeded()
+        reply: Reply = counted[1]
         return reply
+
+    async def _run_unknown(self, script: Script, words: Sequence[bytes | str | int]) -> Reply:
+        """Sends the text of a script that the server does not know, unless that is because it is another process."""
+        process = self.process
+        if read_run_id(parse_info(await self.link.call(b"INFO", b"server"))) != process:
+            raise self._leave_copy()
+        return await self.link.call(b"EVAL", script.text, *words)
+
+    def _leave_copy(self) -> ConnectionLost:
+        """Gives the connection up, so that the server is examined before its next use. Returns the caller's error."""
+        if self.link.is_connected:
+            _log.warning("redis_in_trouble", server=str(self.address), why=_SWITCHED)
+            self.link.give_up(_SWITCHED)
+        return ConnectionLost(f"Redis {self.address}: {_SWITCHED}")
 
     async def _discard_shard(self, keys: Sequence[bytes]) -> None:
         """Makes the shard of a failed script absent, since Redis does not undo what the script has written."""
@@ -268,8 +285,16 @@ class RedisServer:
         self._note_memory(await deduct_evictable(send, fields))
         process, origin, installation = read_run_id(fields), read_origin(fields), self._get_installation()
         was_guest, is_swept = bool(self._guest_index), is_volatile(fields)
+        if process != self.process and self.link.is_connected:
+            raise self._leave_copy()
+        if has_fallen := self._counter.has_fallen and process == self.process:
+            self._life.forget_origin()
+            await end_incarnation(send)
         self._run_id, is_guest = await self._life.look(send, process, origin, installation, was_guest, is_swept)
-        await self._check_process(send, process)
+        if self.process not in ("", process):
+            self.on_replaced()
+        if process != self.process or has_fallen:
+            self.process, self._counter = process, CallCounter()
         if is_guest:
             self._guest_index = name_guest_index(installation)
         if self._proven != process and await probe_scripts(send, is_swept):
@@ -282,16 +307,6 @@ class RedisServer:
         self._full, self._is_short = why_full(fields), is_short(fields)
         limit = self._memory_max or int(fields.get("total_system_memory", 0))
         self._memory_ratio = self._used_bytes / limit if limit else 0.0
-
-    async def _check_process(self, send: Send, run_id: str) -> None:
-        """Gives the connection up if other nodes reach another process by this name, and voids what this node has put
-        into the wrong one. Raises CacheUnavailable."""
-        self.process, doubted, self.doubted = run_id, self.doubted, ""
-        if self._is_elsewhere:
-            await send(b"SET", LIFE, self._life.new_mark(), b"XX", b"KEEPTTL")
-        if self._is_elsewhere or doubted not in ("", run_id):
-            self.link.give_up(_ELSEWHERE, is_refused=True)
-            raise CacheUnavailable(_ELSEWHERE)
 
     async def _greet(self, send: Send) -> None:
         """Checks the server on a new connection, and closes the circuit breaker. Raises CacheUnavailable when the

@@ -57,6 +57,11 @@ class RedisWakeups:
             await asyncio.gather(self._watch, *self._calls, return_exceptions=True)
         await self._subscriber.link.close()
 
+    def resubscribe(self) -> None:
+        """Drops the subscription's connection, which may still lead to a process that the scripts have left."""
+        if self._subscriber.link.is_connected:
+            self._subscriber.link.give_up("the server has been replaced")
+
     def attach(self, sleepers: ShardWaiters) -> None:
         self._sleepers = sleepers
         self._scripts.reserve = sleepers.reserve

@@ -15,7 +15,6 @@ import redis
 
 from cqs.cache.redis.connection import PENDING_MAX, Connection
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
-from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.eager import EagerRun
@@ -97,21 +96,6 @@ class TestAnswers:
 
         proxy.release()
         assert set(await asyncio.gather(*calls)) == {b"PONG"}
-
-
-class TestScripts:
-    SCRIPT = Script("return ARGV[1]")
-
-    async def test_script_is_sent_once(self, link: Connection) -> None:
-        assert await link.run(self.SCRIPT, [], [b"one"]) == b"one"
-        assert await link.run(self.SCRIPT, [], [b"two"]) == b"two"
-        assert await link.call(b"SCRIPT", b"EXISTS", self.SCRIPT.sha) == [1]
-
-    async def test_flushed_scripts_are_sent_again(self, link: Connection) -> None:
-        await link.run(self.SCRIPT, [], [b"one"])
-        await link.call(b"SCRIPT", b"FLUSH")
-
-        assert await link.run(self.SCRIPT, [], [b"two"]) == b"two"
 
 
 class TestBusyIsNotDead:

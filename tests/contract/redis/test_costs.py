@@ -30,7 +30,7 @@ async def live(bench, numbers, groups):
 
 @pytest.mark.parametrize(
     ("messages", "groups", "commands"),
-    [(1, 0, 29), (10, 0, 29), (1, 1, 51), (10, 1, 51), (10, 10, 132)],
+    [(1, 0, 32), (10, 0, 32), (1, 1, 56), (10, 1, 56), (10, 10, 137)],
     ids=["standard", "ten", "fifo", "ten-of-one-group", "ten-groups"],
 )
 async def test_life_of_a_batch_runs_so_many_commands(own, messages, groups, commands):

@@ -187,7 +187,12 @@ async def test_dropped_shard_leaves_no_keys(bench: CacheBench, admin: redis.Redi
 
     await bench.cache.drop(bench.shard)
 
-    assert {key for key in admin.keys("*") if ":attempt:" not in key} == {"cqs:life", "cqs:number", "cqs:origin"}
+    assert {key for key in admin.keys("*") if ":attempt:" not in key} == {
+        "cqs:calls",
+        "cqs:life",
+        "cqs:number",
+        "cqs:origin",
+    }
 
 
 async def test_what_was_kept_for_its_time_goes_though_nothing_is_taken_or_removed_any_more(

@@ -23,7 +23,7 @@ SHARDS = st.builds(Shard, st.integers(0, 2**63 - 1), st.booleans(), st.integers(
 def test_every_file_is_a_script_or_a_part_of_one() -> None:
     parts = set().union(*INCLUDES.values())
 
-    assert FILES.keys() == parts | {*NAMES, *UPKEEP}
+    assert FILES.keys() == parts | {*NAMES, *UPKEEP, "count_call"}
     assert not parts & set(NAMES)
 
 
