@@ -30,13 +30,14 @@ class Glob:
     translates it into a regular expression that can't backtrack exponentially, whatever the pattern."""
 
     text: str
-    _regex: re.Pattern[str] = field(init=False, compare=False, repr=False)
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "_regex", re.compile(fnmatch.translate(self.text.replace("[", "[[]"))))
+    _regex: re.Pattern[str] | None = field(default=None, init=False, compare=False, repr=False)
+    """Compiled at the first match, since a start checks all policies and compiling would take most of that time."""
 
     def matches(self, text: str) -> bool:
-        return self._regex.match(text) is not None
+        if (regex := self._regex) is None:
+            regex = re.compile(fnmatch.translate(self.text.replace("[", "[[]")))
+            object.__setattr__(self, "_regex", regex)
+        return regex.match(text) is not None
 
 
 class Kind(Enum):

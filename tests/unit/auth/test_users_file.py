@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -143,3 +145,12 @@ def test_file_that_others_may_read_is_refused(tmp_path: Path) -> None:
     assert [user.name for user in users_file.read_file(path).user] == ["alice", "probe"]
     with pytest.raises(ConfigError, match="No such file"):
         users_file.read_file(tmp_path / "absent.toml")
+
+
+def test_composing_a_policy_compiles_no_pattern_for_its_queues() -> None:
+    user = users_file.DeclaredUser(name="shop", send=("one-of-many", "more-of-many-*"))
+
+    with patch("cqs.auth.policy.conditions.re", wraps=re) as spy:
+        assert "one-of-many" in user.compose_policy()
+
+    assert [call for call in spy.compile.call_args_list if "many" in call.args[0]] == []
