@@ -88,6 +88,10 @@ EARLY_SCOPES = Feature(
 )
 WAITING_CREATES = Feature("waiting creates", "Deletions without a wait need", 1, False, ())
 LISTED_PRIMARIES = Feature("listed primaries", "Listed primaries need", 1, False, ("ListedServer.primary",))
+DECLARATION_ROWS = Feature(
+    "declaration rows", "A users file of this size needs", 1, False,
+    ("DeclarationRow.name", "DeclarationRow.over_ms", "DeclarationRow.user", "DeclarationRow.key"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

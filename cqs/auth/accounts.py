@@ -38,7 +38,7 @@ from cqs.identity import (
     Role,
     User,
 )
-from cqs.store.identity import IdentityStore, Record
+from cqs.store.identity import IdentityStore, PartlySaved, Record
 from cqs.util.locks import KeyedLocks
 from cqs.util.token_bucket import TokenBuckets
 
@@ -239,7 +239,11 @@ class Accounts:
         """Writes the records if the identities still have this version, and returns whether it did. The caller has
         checked the records, and `changes` describe them."""
         await self._require_for(*(one.policy for one in records if isinstance(one, User) and one.policy))
-        is_saved = await note_write(self._store.save_all(version, records), *changes)
+        try:
+            is_saved = await note_write(self._store.save_all(version, records), *changes)
+        except PartlySaved:
+            await self._credentials.refresh()
+            raise
         await self._credentials.refresh()
         return is_saved
 

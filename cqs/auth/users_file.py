@@ -13,6 +13,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from pathlib import Path
 
@@ -63,6 +64,27 @@ class Declared(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Holds the parsed content of a users file."""
 
     user: tuple[DeclaredUser, ...] = ()
+
+
+class PolicyCache:
+    """Keeps the policy of each entry, which takes milliseconds to compose, until the entry changes."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, tuple[object, str]] = {}
+
+    async def compose(self, user: DeclaredUser) -> str:
+        """Returns `user.compose_policy()`, and lets other tasks run if it had to call that. Raises IdentityError."""
+        given = user.policy, *(getattr(user, form) for form in SHORT_FORMS)
+        known = self._known.get(user.name)
+        if known is None or known[0] != given:
+            known = self._known[user.name] = given, user.compose_policy()
+            if known[1]:
+                await asyncio.sleep(0)
+        return known[1]
+
+    def retain(self, declared: Declared) -> None:
+        """Forgets the users that are not in this file."""
+        self._known = {one.name: self._known[one.name] for one in declared.user if one.name in self._known}
 
 
 def read_file(path: Path) -> Declared:

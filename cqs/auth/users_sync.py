@@ -10,8 +10,8 @@ change those too, so this is a three-way merge with what the file said last time
     an entry is unchanged      keeps what the console or a command did, also a deletion
     an entry is gone           it stays, or is disabled once. The file never enables anything
 
-Whatever still differs afterwards is reported. All writes are one conditional write, so a bad file changes nothing, and
-of several nodes with the same file one applies it.
+Whatever still differs afterwards is reported. The whole file is checked before any write, so a bad file changes
+nothing. Writes are conditional, so of several nodes with the same file only one applies an entry.
 
 Names and key ids are unique on the whole server, and any account's administrator may take a free one. So an entry is
 about a record only in the entry's own account. Where another account has the name, that one entry is refused and the
@@ -27,6 +27,7 @@ it, and an older file leaves it alone:
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
@@ -43,7 +44,7 @@ from cqs.auth.accounts import (
     without_sessions,
 )
 from cqs.auth.passwords import check_hash
-from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser
+from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser, PolicyCache
 from cqs.changes.notes import Change
 from cqs.errors import ConfigError, IdentityError, StoreUnavailable, UnsupportedOperation
 from cqs.identity import (
@@ -57,7 +58,7 @@ from cqs.identity import (
     User,
     UserDeclaration,
 )
-from cqs.store.identity import Record, is_user_of
+from cqs.store.identity import PartlySaved, Record, is_user_of
 
 CLOCK_SKEW_MS_MAX = 60_000
 """How far in the future a file's remembered time may lie. A later time came from a wrong clock, and holds up no
@@ -93,17 +94,24 @@ class Contended(StoreUnavailable):
     """Raised when a file was not applied, because others kept changing users or keys."""
 
 
-async def apply(accounts: Accounts, file: UsersFile) -> list[Difference]:
-    """Merges the file into the store, and returns what still differs. It writes all or nothing, and may be repeated.
-    Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
+async def apply(accounts: Accounts, file: UsersFile, policies: PolicyCache | None = None) -> list[Difference]:
+    """Merges the file into the store, and returns what still differs. It writes each entry whole or not at all, and may
+    be repeated. Pass the same `policies` each time. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
+    policies = policies or PolicyCache()
+    policies.retain(file.declared)
     hashes: dict[tuple[str, str], str] = {}
-    for _ in range(_TRIES_MAX):
+    tries, fewest = 0, math.inf
+    while tries < _TRIES_MAX:
         stored = await accounts.identities()
         merge = _Merge(accounts, file, stored, hashes)
-        await merge.run()
+        await merge.run(policies)
         records = merge.list_records()
+        tries = 1 if len(records) < fewest else tries + 1  # A large file may be applied in steps, by any node.
+        fewest = min(fewest, len(records))
         try:
             is_saved = not records or await accounts.save_all(stored.version, records, merge.changes)
+        except PartlySaved:
+            continue
         except UnsupportedOperation as error:
             raise ConfigError(f"{file.origin}: {error}") from error
         if is_saved:
@@ -133,13 +141,13 @@ class _Merge:
         self._reset: set[str] = set()
         self._other_passwords: list[tuple[DeclaredUser, User]] = []
 
-    async def run(self) -> None:
+    async def run(self, policies: PolicyCache) -> None:
         """Merges every entry, then handles those that have left the file. Raises ConfigError."""
         users, place = self._file.declared.user, self._file.origin
         try:
             for one in users:
                 place = f"{self._file.origin}: user {one.name!r}"
-                await self._merge_user(one)
+                await self._merge_user(one, await policies.compose(one))
             for one in users:
                 place = f"{self._file.origin}: user {one.name!r}"
                 for key in one.keys:
@@ -174,15 +182,13 @@ class _Merge:
             *([declarations] if declarations != stored.declarations else []),
         ]
 
-    async def _merge_user(self, one: DeclaredUser) -> None:
+    async def _merge_user(self, one: DeclaredUser, policy: str) -> None:
         last, user = self._declared_users.get(one.name), self._users.get(one.name)
         account = self._accounts.build_account(one.account or self._accounts.home).account_id
         known = one.name, last.password_hash if last else ""
         if known not in self._hashes:
             self._hashes[known] = await self._hash(one, last, user)
-        now = UserDeclaration(
-            account=one.account, role=one.role, password_hash=self._hashes[known], policy=one.compose_policy()
-        )
+        now = UserDeclaration(account=one.account, role=one.role, password_hash=self._hashes[known], policy=policy)
         check_restricted(now.policy, now.role, now.password_hash)
         is_edited = last is None or replace(last, file_ms=0) != now
         if is_edited and self._is_outdated(f"user {one.name}", last):

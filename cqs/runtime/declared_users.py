@@ -12,6 +12,7 @@ import structlog
 
 from cqs.auth import users_file, users_sync
 from cqs.auth.accounts import Accounts
+from cqs.auth.users_file import PolicyCache
 from cqs.auth.users_sync import Contended, Difference, UsersFile
 from cqs.changes.log import Actor, Via
 from cqs.changes.notes import Change
@@ -30,7 +31,9 @@ _NOT_APPLIED = "An entry of the users file is not applied. The log and `cqs doct
 _log = structlog.get_logger("cqs.identities")
 
 
-async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) -> list[Difference]:
+async def apply(
+    config: Config, accounts: Accounts, *, is_shared: bool = False, policies: PolicyCache | None = None
+) -> list[Difference]:
     """Applies the users file, if there is one, and returns what still differs from it. `is_shared` says that other
     nodes have the same store. Raises as `users_sync.apply`."""
     security = config.security
@@ -41,7 +44,7 @@ async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) 
     declared = await asyncio.to_thread(users_file.read_file, path)
     is_disabling = security.users_file_removed == "disable"
     file = UsersFile(declared, f"users_file: {path}", changed_ms, is_shared, is_disabling)
-    return await users_sync.apply(accounts, file)
+    return await users_sync.apply(accounts, file, policies)
 
 
 @dataclass
@@ -55,6 +58,7 @@ class Reloader:
     requested: asyncio.Event
     trouble: str = ""
     _mounted: MountedFiles = field(init=False)
+    _policies: PolicyCache = field(init=False, default_factory=PolicyCache)
     _has_had_content: bool = field(init=False, default=False)
 
     def __post_init__(self) -> None:
@@ -108,7 +112,9 @@ class Reloader:
         """Applies the file, and logs what it changes and what still differs."""
         if self._mounted:
             self._refuse_emptied_secret()
-        applying = apply(self.config, self.accounts, is_shared=find_backend(self.config).is_shared)
+        applying = apply(
+            self.config, self.accounts, is_shared=find_backend(self.config).is_shared, policies=self._policies
+        )
         differences = await self.engine.change_log.record(_build_actor(self.accounts), _ACTION, applying)
         for one in differences:
             _log.warning("users_file_differs", reason=one.text, hint=one.to_do)

@@ -12,11 +12,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from cqs.errors import OutcomeUnknown
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, SealingKeys, User
 
 Record = Account | User | AccessKey | Declarations | SealingKeys | DataKey
 KEY_USAGE = "key usage"
 """The kind of the rows that say when a key was last used. Older versions pass over them."""
+
+
+class PartlySaved(OutcomeUnknown):
+    """Raised when a change of several steps met another change, or lost an answer. Read again, and save the rest."""
 
 
 class IdentityStore(Protocol):
@@ -44,7 +49,10 @@ class IdentityStore(Protocol):
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         """Writes one or more records in one step. Returns False unless `identities_version` is still `version`. That
         check can miss another data centre's change, so a store with several data centres also checks each user's own
-        version."""
+        version.
+
+        A store that limits the size of a write may take several steps, each with whole users, their keys and their
+        declarations. It may then raise PartlySaved."""
 
     async def read_key_usage(self) -> dict[str, int]:
         """Returns when each key was last used, in ms, by its id."""

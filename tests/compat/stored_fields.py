@@ -15,6 +15,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.import_checkpoints import _Record
 from cqs.sharding.server_list import ServerList
+from cqs.store.cassandra.declarations import DeclarationRow
 from cqs.store.cassandra.survivors import Survivors
 from cqs.store.cassandra.user_edits import UserEdit, UserRow
 from cqs.store.global_store import QueueChange
@@ -24,7 +25,7 @@ from cqs.topic import Topic
 
 ROOTS = (
     Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record,
-    Survivors, UserEdit, UserRow,
+    Survivors, UserEdit, UserRow, DeclarationRow,
 )  # fmt: skip
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 
@@ -10,10 +11,12 @@ import pytest
 
 from cqs.auth.encryption import Cipher
 from cqs.identity import Declarations, Presence, Role
+from cqs.store.cassandra.identity import REALM, CassandraIdentities
 from tests.compat.server import HERE, Rejected, Server, create_keyspace, export, wait_until
 from tests.needs import needs
 from tests.processes import children_of
 from tests.redis_server import RedisProcess
+from tests.unit.store.cassandra.test_user_edits import Table
 
 RELEASE = "f086ad4"
 
@@ -40,6 +43,19 @@ def test_what_the_file_last_said_stays_readable():
     assert shop.password_hash.startswith("$argon2id$") and shop.file_ms
     assert (said.users["gone"].presence, bool(said.users["gone"].created_ms)) == (Presence.DISABLED, True)
     assert (key.user, Cipher([bytes(range(32))]).decrypt(key.sealed, "AKIASHOP")) == ("shop", b"first secret")
+
+
+async def test_declarations_in_rows_override_those_in_the_cell():
+    """Cassandra's rows after a file has become too large for the cell. It edited user1, and added user2."""
+    table = Table()
+    for kind, name, *cells in map(json.loads, (HERE / "declarations/rows-1.jsonl").read_text().splitlines()):
+        table.rows[REALM, kind, name] = cells
+
+    said = (await CassandraIdentities(table).identities()).declarations
+
+    roles = {name: one.role for name, one in said.users.items()}
+    assert roles == {"user0": Role.OPERATOR, "user1": Role.READ_ONLY, "user2": Role.OPERATOR}
+    assert Cipher([bytes(range(32))]).decrypt(said.keys["KEY2"].sealed, "KEY2") == b"secret"
 
 
 @pytest.mark.extended

@@ -17,17 +17,19 @@ from hashlib import blake2b
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable, UnsupportedOperation
-from cqs.features import USER_EDITS, Feature, require_nothing
+from cqs.features import DECLARATION_ROWS, USER_EDITS, Feature, require_nothing
 from cqs.identity import AccessKey, Account, DataKey, Declarations, Identities, RewrappedKeys, SealingKeys, User
+from cqs.store.cassandra import declarations, user_edits
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra import user_edits
+from cqs.store.cassandra.declarations import DeclarationRow, StoredDeclarations
 from cqs.store.cassandra.driver.connect import EVERYWHERE, PLAIN
 from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.identity_batches import divide, fits, measure, name_group
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.cassandra.user_edits import StoredUser, UserEdit, UserRow
 from cqs.store.definitions import Definitions
-from cqs.store.identity import KEY_USAGE, Record, is_user_of, locate, may_replace
+from cqs.store.identity import KEY_USAGE, PartlySaved, Record, is_user_of, locate, may_replace
 
 REALM = "cluster"
 """The key of the partition that holds all identities."""
@@ -51,6 +53,7 @@ class CassandraIdentities:
         self._keys = Definitions(AccessKey)
         self._sealing_keys = Definitions(SealingKeys)
         self._declarations = Definitions(Declarations)
+        self._declaration_rows = Definitions(DeclarationRow)
         self._data_keys = Definitions(DataKey)
 
     async def identities_version(self) -> int:
@@ -63,7 +66,7 @@ class CassandraIdentities:
             accounts, keys = [await self._read_all(kind) for kind in ("account", "key")]
             users = await self._read_users()
             sealing_keys = await self._read_sealing_keys()
-            declarations = self._declarations.all(_named(await self._read_all("declarations")))
+            declared = await self._read_declarations()
             data_keys = self._data_keys.all(_named(await self._read_all("data key")))
             if version == await self.identities_version():
                 return Identities(
@@ -72,7 +75,7 @@ class CassandraIdentities:
                     users=tuple(one.user for one in users.values() if one.user),
                     keys=tuple(self._keys.all(_named(keys))),
                     sealing_keys=SealingKeys(sealing_keys),
-                    declarations=declarations[0] if declarations else Declarations(),
+                    declarations=declared.merge(),
                     data_keys=tuple(data_keys),
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
@@ -93,6 +96,11 @@ class CassandraIdentities:
         edits = self._edits.all(_named(await self._read_all(user_edits.KIND, start=f"{name} ", end=f"{name}!")))
         return StoredUser(user_edits.merge(self._users.one(rows[0][2], name), edits) if rows else None, edits)
 
+    async def _read_declarations(self) -> StoredDeclarations:
+        cells = self._declarations.all(_named(await self._read_all("declarations")))
+        rows = self._declaration_rows.all(_named(await self._read_all(declarations.KIND)))
+        return StoredDeclarations(cells[0] if cells else Declarations(), rows)
+
     async def _read_sealing_keys(self) -> tuple[bytes, ...]:
         rows = self._sealing_keys.all(_named(await self._read_all("sealing keys")))
         return tuple(dict.fromkeys(key for row in rows for key in row.wrapped))
@@ -109,7 +117,7 @@ class CassandraIdentities:
     async def synchronize(self) -> None:
         """Reads the keys from all data centres, which makes Cassandra repair them."""
         try:
-            for kind in ("key", "sealing keys", "declarations", "data key"):
+            for kind in ("key", "sealing keys", "declarations", declarations.KIND, "data key"):
                 await self._read_all(kind, EVERYWHERE)
         except StoreUnavailable as error:
             raise StoreUnavailable(f"Nothing was done, since every data centre must answer. {error}") from error
@@ -144,27 +152,14 @@ class CassandraIdentities:
         return await self._save("key", key.key_id, key.user, key, account)
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
+        if await self.identities_version() != version or (writes := await self._plan_records(records)) is None:
+            return False
+        batches = await self._plan_batches(records, writes)
+        if len(batches) > 1:
+            return await self._save_batches(version, batches)
+
         async def plan() -> Sequence[Write] | None:
-            if await self.identities_version() != version:
-                return None
-            has_users = any(isinstance(one, User) for one in records)
-            users = await self._read_users() if has_users else {}
-            has_edits = has_users and await self._may_write_edits()
-            writes: list[Write] = []
-            for one in records:
-                if isinstance(one, User):
-                    known = users.get(one.name, StoredUser(None, ()))
-                    if not may_replace(one, known.user):
-                        return None  # Another data centre's change has arrived, under the same version.
-                    writes += self._plan_save(known, one, has_edits)
-                else:
-                    writes.append(Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())))
-                if isinstance(one, SealingKeys):
-                    stored = await self._read_sealing_keys()
-                    if isinstance(one, RewrappedKeys) and len(one.wrapped) != len(stored):
-                        return None  # Another data centre's key has arrived, under the same version.
-                    writes += _plan_key_rows(one, stored)
-            return writes
+            return batches[0] if await self.identities_version() == version else None
 
         async def is_done() -> bool:
             now = await self.identities()
@@ -173,6 +168,78 @@ class CassandraIdentities:
             return last in (now.declarations, *now.accounts, *now.users, *now.keys, *now.data_keys)
 
         return await self._change(plan, is_done)
+
+    async def _plan_records(self, records: Sequence[Record]) -> list[tuple[str, Write]] | None:
+        """Returns the writes of all records but the declarations, each after the name of its group. Returns None if
+        another data centre's change has arrived under the same version."""
+        has_users = any(isinstance(one, User) for one in records)
+        users = await self._read_users() if has_users else {}
+        has_edits = has_users and await self._may_write_edits()
+        planned: list[tuple[str, Write]] = []
+        for one in records:
+            if isinstance(one, Declarations):
+                continue
+            if isinstance(one, User):
+                known = users.get(one.name, StoredUser(None, ()))
+                if not may_replace(one, known.user):
+                    return None
+                writes = self._plan_save(known, one, has_edits)
+            else:
+                writes = [Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode()))]
+            if isinstance(one, SealingKeys):
+                stored = await self._read_sealing_keys()
+                if isinstance(one, RewrappedKeys) and len(one.wrapped) != len(stored):
+                    return None
+                writes += _plan_key_rows(one, stored)
+            planned += [(name_group(one), write) for write in writes]
+        return planned
+
+    async def _plan_batches(self, records: Sequence[Record], writes: list[tuple[str, Write]]) -> list[list[Write]]:
+        """Adds the writes of the declarations, and returns all in batches. Raises UnsupportedOperation."""
+        last: list[Write] = []
+        for new in (one for one in records if isinstance(one, Declarations)):
+            stored, cell = await self._read_declarations(), declarations.plan_cell(REALM, new)
+            if not stored.rows and fits(batch := [*(write for _, write in writes), cell]):
+                return [batch]
+            writes = [*writes, *stored.plan_rows(REALM, new)]
+            if await self._must_write_whole(measure([cell])):
+                last = [cell, Write(cql.DROP_IDENTITIES, (REALM, declarations.KIND))]
+            else:
+                last = stored.plan_reseal(REALM, new)
+        keys = await self._read_all("key") if any(isinstance(one, AccessKey) for one in records) else []
+        return divide(records, writes, {key_id: owner for key_id, owner, _ in keys}, last)
+
+    async def _must_write_whole(self, size: int) -> bool:
+        """Returns whether declarations of this size go into one cell. Raises UnsupportedOperation if an older node
+        needs that, and no request can hold them."""
+        if size <= declarations.WHOLE_BYTES:
+            return True
+        try:
+            await self._require(DECLARATION_ROWS)
+        except UnsupportedOperation:
+            if size > declarations.WHOLE_BYTES_MAX:
+                raise
+            return True
+        return False
+
+    async def _save_batches(self, version: int, batches: Sequence[Sequence[Write]]) -> bool:
+        """Writes each batch if nothing has changed since the one before. Returns False, or raises StoreUnavailable,
+        only if none was written. Raises PartlySaved, OutcomeUnknown."""
+        for done, batch in enumerate(batches):
+            count = Write(cql.COUNT_IDENTITIES, (version + done + 1, REALM, version + done or None))
+            try:
+                is_applied = (await self._session.decide([count, *batch])).is_applied
+            except OutcomeUnknown as error:
+                raise PartlySaved(str(error)) from error
+            except StoreUnavailable as error:
+                if done:
+                    raise OutcomeUnknown(f"Only some of the users were saved. {error}") from error
+                raise
+            if not is_applied:
+                if done:
+                    raise PartlySaved("Only some of the users were saved, because others changed users. Try again.")
+                return False
+        return True
 
     async def read_key_usage(self) -> dict[str, int]:
         return {key_id: int(text) for key_id, _, text in await self._read_all(KEY_USAGE) if text}

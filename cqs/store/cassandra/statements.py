@@ -273,6 +273,7 @@ batch that changes them."""
 SAVE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, owner, definition) VALUES (?, ?, ?, ?, ?)")
 CHANGE_IDENTITY = _decide("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
 DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
+DROP_IDENTITIES = _decide("DELETE FROM identities WHERE realm = ? AND kind = ?")
 SAVE_KEY_USAGE = _write("INSERT INTO identities (realm, kind, name, definition) VALUES (?, ?, ?, ?)")
 DROP_KEY_USAGE = _write("DELETE FROM identities WHERE realm = ? AND kind = ? AND name = ?")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from unittest.mock import AsyncMock
 
+from cqs.auth.policy.identity import compose
 from cqs.config import load
 from cqs.errors import StoreUnavailable
 from cqs.runtime import declared_users
@@ -48,3 +49,29 @@ async def test_start_that_loses_against_other_changes_leaves_the_file_to_a_reloa
     await declared_users.Reloader(config, node.accounts, (await make_bench()).engine, requested).start()
 
     assert requested.is_set()
+
+
+async def test_a_reload_composes_only_new_policies_and_lets_other_work_run_between_them(tmp_path, monkeypatch):
+    file, steps = tmp_path / "users.toml", []
+    file.touch(0o600)
+    config, node = load({"users_file": str(file)}, {}).config, make_auth_node()
+    reloader = declared_users.Reloader(config, node.accounts, (await make_bench()).engine, asyncio.Event())
+
+    def note(documents, names):
+        steps.extend(names["send"])
+        asyncio.get_running_loop().call_soon(steps.append, "other work")
+        return compose(documents, names)
+
+    async def declare(queues):
+        steps.clear()
+        file.write_text("".join(f'[[user]]\nname = "u{at}"\nsend = ["{one}"]\n' for at, one in enumerate(queues)))
+        await reloader.start()
+
+    monkeypatch.setattr("cqs.auth.users_file.compose", note)
+    queues = [f"q{number}" for number in range(100)]
+    await declare(queues)
+
+    await declare(["edited", *queues[1:], "added"])
+
+    assert steps == ["edited", "other work", "added", "other work"]
+    assert ":edited" in (await node.accounts.identities()).users[0].policy

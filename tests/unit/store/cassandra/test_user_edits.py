@@ -42,6 +42,9 @@ class Table:
             key, cells = write.values[:3], write.values[3:]
             if write.statement is cql.COUNT_IDENTITIES:
                 self.versions[key[1]] = key[0]
+            elif write.statement is cql.DROP_IDENTITIES:
+                for found in [one for one in self.rows if one[:2] == key]:
+                    del self.rows[found]
             elif cells:
                 self.rows[key][-len(cells) :] = cells
             else:
