@@ -46,6 +46,16 @@ def replace_path(output: Path, old: str, new: str) -> None:
             path.write_text(path.read_text().replace(old, new))
 
 
+def hide_path(output: Path, directory: str) -> None:
+    """Puts PLACEHOLDER for the directory in the text files and tables of an output that has just been recorded."""
+    replace_path(output, directory, PLACEHOLDER)
+    for path in output.rglob("*.parquet"):
+        table = parquet.ParquetFile(path).read()
+        if "path" in table.column_names and any(directory in str(one) for one in table["path"]):
+            paths = compute.replace_substring(table["path"], directory, PLACEHOLDER)
+            parquet.write_table(table.set_column(table.schema.get_field_index("path"), "path", paths), path)
+
+
 def _write_journals(directory: Path) -> None:
     """The first files end with messages that have settled, others that ended just now, and some still waiting."""
     golden = Golden(directory / "journal", seed=86)
@@ -80,11 +90,7 @@ def main(name: str) -> None:
         with patch("spark_jobs.stream.backlog.MESSAGES_A_FILE", 5):  # so that the sample has a backlog
             run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
         shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
-        replace_path(target / "output", temporary, PLACEHOLDER)
-        for path in (target / "output" / "events").rglob("*.parquet"):
-            events = parquet.ParquetFile(path).read()
-            paths = compute.replace_substring(events["path"], temporary, PLACEHOLDER)
-            parquet.write_table(events.set_column(events.schema.get_field_index("path"), "path", paths), path)
+        hide_path(target / "output", temporary)
         shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
         figures = run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
     expected = {part: figures[part] for part in ("totals", "queues", "tenants", "runs", "waiting", "statement")}

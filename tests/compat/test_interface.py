@@ -19,6 +19,7 @@ from urllib.request import Request, urlopen
 
 import click
 import pytest
+import yaml
 from click.testing import CliRunner
 from prometheus_client import generate_latest
 
@@ -177,6 +178,19 @@ def test_log_events() -> None:
     source = "".join(path.read_text() for package in ("cqs", "admin") for path in (ROOT / package).rglob("*.py"))
 
     assert [event for event in read_list("log_events") if f'"{event}"' not in source] == []
+
+
+def list_paths(values: dict[str, Any], prefix: str = "") -> Iterator[str]:
+    for name, value in values.items():
+        yield prefix + name
+        if isinstance(value, dict):
+            yield from list_paths(value, f"{prefix}{name}.")
+
+
+def test_chart_values() -> None:
+    values = yaml.safe_load((ROOT / "deploy/helm/cqs/values.yaml").read_text())
+
+    assert set(read_list("chart_values")) - set(list_paths(values)) == set()
 
 
 def test_make_targets() -> None:

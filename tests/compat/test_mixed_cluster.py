@@ -232,7 +232,7 @@ def test_publish_through_the_new_node_is_received_through_the_old_one(cluster, s
 
 
 @pytest.mark.parametrize("step", [1, -1], ids=["old-to-new", "new-to-old"])
-@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "714d6e9b"])
+@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32"])
 def test_pools_shards_topics_jobs_and_the_list_of_redis_servers_cross_nodes(release, step, tmp_path, cassandra_ring):
     source = export(release, tmp_path)
     with RedisProcess() as cache, RedisProcess() as added:

@@ -22,8 +22,10 @@ from tests.compat.topic_sample import check_new_topic
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
-RELEASES = record.list_releases()
-BACKED_UP = sorted(path.stem for path in record.BACKUPS.glob("*.db"))
+MARKS = {"714d6e9b": pytest.mark.extended}
+"""That commit of 0.7.0 stores the same formats as the released one."""
+RELEASES = [pytest.param(name, marks=MARKS.get(name, ())) for name in record.list_releases()]
+BACKED_UP = [pytest.param(path.stem, marks=MARKS.get(path.stem, ())) for path in sorted(record.BACKUPS.glob("*.db"))]
 
 
 class Opened(NamedTuple):

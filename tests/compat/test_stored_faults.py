@@ -2,14 +2,17 @@
 
 from pathlib import Path
 
+import pytest
+
 from cqs.faults import Fault, decode_faults
 from tests.unit.journal.bench import lines_of
 
-FIXTURE = Path(__file__).parent / "faults" / "version-1.jsonl"
+SAMPLES = Path(__file__).parent / "faults"
 
 
-def test_stored_faults_keep_their_kinds_and_fields():
-    (line,) = lines_of(FIXTURE)
+@pytest.mark.parametrize("name", ["version-1", "4d96ef32"])
+def test_stored_faults_keep_their_kinds_and_fields(name):
+    (line,) = lines_of(SAMPLES / f"{name}.jsonl")
     first, *others = decode_faults(line.faults)
     spans = {"unstored": ((1, 2),), "parted": ((3, 4),)}
     assert first == Fault(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from unittest.mock import AsyncMock
 
+import pytest
+
 from cqs import ids
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms
@@ -12,8 +14,9 @@ from cqs.store.cassandra.survivors import read_survivors, save_survivors
 from tests.compat.server import HERE
 
 
-async def test_a_stored_list_keeps_its_keys_and_its_meaning():
-    sample = json.loads((HERE / "survivors" / "format-1.json").read_text())
+@pytest.mark.parametrize("name", ["format-1", "4d96ef32"])
+async def test_a_stored_list_keeps_its_keys_and_its_meaning(name):
+    sample = json.loads((HERE / "survivors" / f"{name}.json").read_text())
     cell, mark = sample["nodes"], sample["low_water_marks"]
     rows = {(cql.READ_SURVIVORS, *cell[:1]): [cell[1:]], (cql.READ_MARKS, *mark[:2]): [mark[2:]]}
     session = AsyncMock(datacenter="dc1")

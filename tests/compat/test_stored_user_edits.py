@@ -2,14 +2,17 @@
 
 import json
 
+import pytest
+
 from tests.compat.server import HERE
 from tests.unit.store.cassandra.test_user_edits import NEW, Side, Table
 
 
-async def test_the_stored_edits_are_applied():
+@pytest.mark.parametrize("name", ["parted", "4d96ef32"])
+async def test_the_stored_edits_are_applied(name):
     table = Table()
-    for kind, name, *cells in map(json.loads, (HERE / "user_edits/parted.jsonl").read_text().splitlines()):
-        table.rows["dc1", kind, name] = cells
+    for kind, key, *cells in map(json.loads, (HERE / f"user_edits/{name}.jsonl").read_text().splitlines()):
+        table.rows["dc1", kind, key] = cells
     accounts = Side(table, "dc1", []).accounts
 
     users = {one.name: (one.role, one.is_enabled) for one in (await accounts.identities()).users}

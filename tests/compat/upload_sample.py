@@ -35,7 +35,7 @@ from cqs.testing.journal import JournalHere
 from spark_jobs import streaming
 from spark_jobs.checks.verdict import EXIT_CODES
 from spark_jobs.common.session import SMALL, start_session
-from tests.compat.stream_sample import PLACEHOLDER, replace_path
+from tests.compat.stream_sample import PLACEHOLDER, hide_path, replace_path
 from tests.spark.golden import Golden
 
 UPLOADS = Path(__file__).parent / "uploads"
@@ -159,7 +159,7 @@ def main(name: str) -> None:
         ):
             asyncio.run(_write(spark, directory))
         shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
-        replace_path(target / "output", temporary, PLACEHOLDER)
+        hide_path(target / "output", temporary)
         shutil.copytree(directory / "later", directory / "archive", dirs_exist_ok=True)
         figures = run_stream(spark, directory)
     (target / "expected.json").write_text(json.dumps({part: figures[part] for part in _FIGURES}, indent=1) + "\n")

@@ -22,7 +22,7 @@ from cqs.testing.journal import JournalHere
 from tests.unit.journal.bench import lines_of
 
 FIXTURE = Path(__file__).parents[2] / "compat/runs/1.json"
-OF_DATA_CENTRES = Path(__file__).parents[2] / "compat/uploads/7e5a629c/runs.json"
+UPLOADS = Path(__file__).parents[2] / "compat/uploads"
 
 
 class Servers:
@@ -172,8 +172,9 @@ async def test_the_first_format_opens(servers):
     ]
 
 
-async def test_the_released_records_of_two_data_centres_open(servers):
-    for name, text in json.loads(OF_DATA_CENTRES.read_text()).items():
+@pytest.mark.parametrize("release", ["7e5a629c", "4d96ef32"])
+async def test_the_released_records_of_two_data_centres_open(servers, release):
+    for name, text in json.loads((UPLOADS / release / "runs.json").read_text()).items():
         await servers.store.replace_checkpoint(name, "", text)
     await servers.start("c", here="dc1", remote=["dc2"])
 

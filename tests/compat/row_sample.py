@@ -1,0 +1,86 @@
+"""Single records as the code writes them: faults of every kind, paused queues, a survivor list and users' edits.
+
+    python -m tests.compat.row_sample NAME
+
+lets the working tree write a file NAME in faults/, pauses/, survivors/ and user_edits/. Never record one again, or
+edit it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import json
+import sqlite3
+import sys
+import tempfile
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+from cqs import faults
+from cqs.faults import Fault
+from cqs.identity import DEFAULT_ACCOUNT, Role
+from cqs.store.cassandra.addresses import at_of_ms
+from cqs.store.cassandra.survivors import Survivors, save_survivors
+from tests.compat.server import HERE, Server
+from tests.spark.golden import Golden
+from tests.unit.store.cassandra.test_user_edits import OLD, Side, Table, create_again
+
+
+def _write_faults(directory: Path) -> list[str]:
+    golden, times = Golden(directory, seed=1), {"from_ms": 5, "until_ms": 6}
+    spans = {"unstored": ((1, 2),), "parted": ((3, 4),)}
+    first = Fault(kind=faults.HOME_MOVED, subject="dc2", shards=(7, 8), is_leases_on=False, **times, **spans)
+    others = [Fault(kind=kind, subject="x", shards=None, **times) for kind in faults._PHRASES if kind != first.kind]
+    golden.node.record_faults([first, *others])
+    golden.close()
+    text = b"".join(gzip.decompress(path.read_bytes()) for path in directory.glob("*.gz")).decode()
+    return [line for line in text.splitlines() if first.kind in line]
+
+
+def _write_pauses(directory: Path) -> list[str]:
+    with Server(directory, {"journal": "off"}) as server:
+        for name, end in {"endless": "true", "timed": "2030-01-01T00:00:00Z"}.items():
+            server.call("CreateQueue", QueueName=name, tags={"cqs:paused": end})
+    with closing(sqlite3.connect(directory / "data/messages.db")) as store:
+        return [text for (text,) in store.execute("SELECT definition FROM queues ORDER BY name")]
+
+
+async def _write_survivors() -> list[str]:
+    session = AsyncMock(datacenter="dc1")
+    addresses = [2055173893344869597008380499347898373, 2055173965880418773886130981718458373]
+    await save_survivors(session, 32_768, 7, Survivors(addresses, at_of_ms(1_700_000_600_000)))
+    cell, mark = (call.args[0][0].values[:-1] for call in session.write.call_args_list)
+    return [json.dumps({"nodes": cell, "low_water_marks": mark})]
+
+
+async def _write_user_edits() -> list[str]:
+    table, log, names = Table(), [], ("bob", "deleted", "disabled")
+    one, two = Side(table, "dc1", log), Side(table, "dc2", log)
+    for name in names:
+        await one.accounts.add_user(name, DEFAULT_ACCOUNT, Role.OPERATOR, OLD)
+    await two.meet()
+    await create_again(one.accounts)
+    await one.accounts.drop_user("deleted")
+    await one.accounts.set_user_enabled("disabled", False)
+    for name in names:
+        await two.accounts.end_session(name, "sid", 1 << 42)
+    await one.meet()
+    return [json.dumps([*key[1:], *cells]) for key, cells in sorted(table.rows.items()) if key[0] == "dc1"]
+
+
+def main(name: str) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        files = {
+            f"faults/{name}.jsonl": _write_faults(Path(directory, "journal")),
+            f"pauses/{name}.jsonl": _write_pauses(Path(directory, "server")),
+            f"survivors/{name}.json": asyncio.run(_write_survivors()),
+            f"user_edits/{name}.jsonl": asyncio.run(_write_user_edits()),
+        }
+    for path, lines in files.items():
+        (HERE / path).write_text("\n".join(lines) + "\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
