@@ -12,7 +12,7 @@ from typing import Any
 
 from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
 from redis.asyncio.connection import AbstractConnection
-from redis.exceptions import AuthenticationError, RedisError
+from redis.exceptions import AuthenticationError, InvalidResponse, RedisError
 
 from cqs.cache.redis.replies import explain_login, find_os_error, is_reply
 from cqs.cache.redis.url import Address
@@ -31,8 +31,10 @@ class Driver(AbstractConnection):
         try:
             await super().connect()  # type: ignore[no-untyped-call]
         except RedisError as error:
-            if is_reply(error) or isinstance(error, AuthenticationError):
-                raise CacheUnavailable(explain_login(error)) from None
+            # redis-py 8.1 wraps the error of a login on a unix socket.
+            cause = error.__cause__ if isinstance(error.__cause__, RedisError) else error
+            if is_reply(cause) or isinstance(cause, AuthenticationError | InvalidResponse):
+                raise CacheUnavailable(explain_login(cause)) from None
             raise
 
     def abort(self) -> None:
