@@ -167,9 +167,12 @@ class Clients:
             results = await self._call(sends[0], "send", work, sends, needs_whole_pool)
         except CqsError:
             return False
+        stored = {
+            one.message_id for replica in self._world.keyspace.replicas.values() for one in replica.list_messages()
+        }
         for one, message_id in zip(sends, results, strict=True):
             if message_id:
-                one.ended, one.message_id = self._loop.ms, message_id
+                one.ended, one.message_id, one.was_missing = self._loop.ms, message_id, message_id not in stored
             else:
                 self._history.failures.append(replace(one, ended=self._loop.ms))
         return True

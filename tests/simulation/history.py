@@ -49,6 +49,8 @@ class Send(Call):
     group: str | None
     delay_ms: int = 0
     message_id: str = ""
+    was_missing: bool = False
+    """No queue had its message when it was acknowledged, so no later purge explains a loss."""
 
 
 @dataclass(kw_only=True)
