@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.compat.server import Server, create_keyspace, export, wait_until
+from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
 from tests.compat.test_mixed_cluster import create_queue, delete, read_metric, receive_one, send
 from tests.contract.redis.test_eviction import flood
 from tests.contract.redis.world import admin_of
@@ -39,8 +39,12 @@ def test_what_either_version_sends_is_delivered_once_and_in_order(release, tmp_p
             wait_until(lambda: admin.exists("cqs:expiries"))
             flood(admin)
             send(old, standard, "stored")
-            for node, body in ((old, "3"), (new, "4"), (new, "5"), (new, "6")):
-                send(node, fifo, body)
+            try:
+                send(old, fifo, "3")
+            except Rejected as error:  # Once it knows that the other node uses the server.
+                assert "through another node" in str(error)
+            for body in "3456":
+                send(new, fifo, body)
             assert consume(new, standard) == "stored"
             assert [consume(new, fifo) for _ in range(3)] == ["2", "3", "4"]
 
