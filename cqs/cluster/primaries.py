@@ -39,8 +39,16 @@ class Reconnects:
         self._router = router
         self._disagreements: dict[tuple[str, str], int] = {}
         """By a server's name and the process that this node reaches: the heartbeats at which others reached another."""
+        self._pending: Counter[str] = Counter()
+        """By name, for how many more heartbeats a reconnect counts as under way."""
         self.is_settled = True
         """Whether the nodes agree, or have had time to reconnect."""
+
+    @property
+    def run_ids(self) -> dict[str, str]:
+        """The processes for this node's heartbeat. It keeps naming one while it reconnects, or a single node with a
+        wrong address would silence all others, and win."""
+        return {name: one.run_id for name, one in self._router.servers.items() if one.is_reached or self._pending[name]}
 
     def check(self, nodes: Sequence[Node]) -> None:
         """Compares the processes that this node reaches with those in one read of the heartbeats."""
@@ -48,23 +56,25 @@ class Reconnects:
         for name, server in self._router.servers.items():
             others = {_get_process(node, name) for node in nodes} - {server.run_id}
             count = before.get((name, server.run_id), 0) if others else 0
+            self._pending[name] = 0 if server.is_reached else max(0, self._pending[name] - 1)
             if server.is_reached and any(others):
                 is_new = count <= RECONNECT_HEARTBEATS
                 if count % RECONNECT_HEARTBEATS == 0 and (is_new or not self._router.is_usable(name)):
                     server.reconnect()
+                    self._pending[name] = RECONNECT_HEARTBEATS
                 self.is_settled &= not is_new
                 count += 1
             self._disagreements[name, server.run_id] = count
 
 
 def choose_primary(server: ListedServer, nodes: Sequence[Node]) -> str:
-    """Returns the run id of the process that most nodes reach. A tie goes to the listed one, or else to the oldest
-    node's. A node of an older version uses whatever it reaches, so the oldest of those decides alone."""
+    """Returns the run id of the process that most nodes reach; a tie goes to the oldest node's. A serving node of an
+    older version uses whatever it reaches, so the oldest of those decides alone."""
     voters = [node for node in nodes if _get_process(node, server.name)]
     voters.sort(key=lambda node: (node.started_ms, node.name))
-    older = [node for node in voters if LISTED_PRIMARIES.name not in node.features]
+    older = [node for node in voters if node.is_open and LISTED_PRIMARIES.name not in node.features]
     votes = Counter(node.run_ids[server.name] for node in older[:1] or voters)
-    return max(votes, key=lambda run_id: (votes[run_id], run_id == server.primary), default=server.primary)
+    return max(votes, key=votes.__getitem__, default=server.primary)
 
 
 def revise_primaries(servers: ServerList, nodes: Sequence[Node]) -> ServerList | None:

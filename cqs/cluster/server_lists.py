@@ -71,7 +71,7 @@ class ServerLists:
             servers="" if self._is_giving_way else router.list.text,
             revision=router.list.revision,
             configuration=router.configured.configuration,
-            run_ids=dict(router.run_ids),
+            run_ids=self._reconnects.run_ids,
         )
 
     async def read(self) -> None:

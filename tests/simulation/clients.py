@@ -56,7 +56,7 @@ class Clients:
         self.is_fifo = name == FIFO
         self._numbers = itertools.count(1)
         self._has_dead_letters = world.rng.random() < 0.5 or world.plan.is_expiry_tagged
-        self._visibility_ms = world.rng.choice((1_000, 3_000, 8_000))
+        self._visibility_ms = world.rng.choice((1_000, 3_000, 8_000, 20_000))
         self._delay_ms = world.plan.fifo_delay_ms if name == FIFO else 0
         self._pause_s = world.plan.pause_s
         self._shards = world.plan.shards

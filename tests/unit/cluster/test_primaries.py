@@ -55,28 +55,38 @@ async def test_no_two_nodes_ever_serve_from_different_processes_and_no_term_has_
 async def test_a_node_on_the_old_primary_reconnects_and_then_all_use_the_new_one_in_a_new_term():
     town, a, b = await start("ab")
 
-    a.run_id = "promoted"
-    assert find_uses(town) == {"b": ("x", 0)}
-    await town.beat()
-    assert b.reconnects == 1
-
     b.run_id = "promoted"
+    assert find_uses(town) == {"a": ("x", 0)}
+    await town.beat("b", "a")
+    assert a.reconnects == 1
+
+    a.run_id = "promoted"
     await town.pass_ms(4_000)
     assert find_uses(town) == dict.fromkeys("ab", ("promoted", 2))
 
 
 async def test_a_node_that_stays_on_another_process_says_so_and_keeps_trying_but_leaves_the_others_in_peace():
     town, a, b = await start("ab")
-    a.run_id = "its own"
+    b.run_id = "its own"
 
     await town.pass_ms(40_000)
 
-    router = town.nodes["a"].router
-    assert find_uses(town) == {"b": ("x", 0)}
-    assert (a.reconnects, b.reconnects) == (10, 2)
+    router = town.nodes["b"].router
+    assert find_uses(town) == {"a": ("x", 0)}
+    assert (a.reconnects, b.reconnects) == (2, 10)
     assert (router.list_lost(), router.count_troubled()) == (["x"], 1)
     assert "other nodes reach another server" in (await router.read_reports())["x"].problems[0]
-    assert town.nodes["a"].engine.cluster.membership.is_settled
+    assert town.nodes["b"].engine.cluster.membership.is_settled
+
+
+@pytest.mark.parametrize(("heartbeats", "primary"), [(3, "x"), (6, "its own")])
+async def test_a_slow_reconnect_does_not_hand_the_server_to_the_node_that_caused_it(heartbeats, primary):
+    town, a, b = await start("ab")
+    a.reconnect, b.run_id = lambda: town.cut("x", "a"), "its own"
+
+    await town.beat(*"ba" * (1 + heartbeats), "b")
+
+    assert town.stored.listed["x"].primary == primary
 
 
 async def test_the_majority_does_not_wait_for_a_node_that_keeps_reaching_the_old_primary():
