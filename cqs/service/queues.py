@@ -35,7 +35,6 @@ deletion mostly leaves that wait to whoever uses the name again, so that tearing
 
 from __future__ import annotations
 
-import asyncio
 import binascii
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 
@@ -63,6 +62,7 @@ from cqs.service.queue_update import check_version, drop, edit, reporting_in_dou
 from cqs.service.tags import check_new_tags, log_unknown_tags
 from cqs.sharding.shard import shard_of
 from cqs.topic import KEPT_ACCOUNT
+from cqs.util.aio import with_timeout
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
 RECENT_MS = 60_000
@@ -289,8 +289,8 @@ async def _must_deletion_wait(engine: Engine, queue: Queue) -> bool:
     if engine.tuning.is_auto_create_on or queue.account == KEPT_ACCOUNT or engine.cluster.homes is not None:
         return True
     try:
-        async with asyncio.timeout(SYNC_MS / 1_000):
-            return bool(await engine.cluster.find_nodes_without(WAITING_CREATES)) or await _is_subscribed(engine, queue)
+        older = await with_timeout(SYNC_MS / 1_000, engine.cluster.find_nodes_without(WAITING_CREATES))
+        return bool(older) or await with_timeout(SYNC_MS / 1_000, _is_subscribed(engine, queue))
     except (CqsError, TimeoutError):
         return True
 

@@ -21,7 +21,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import secrets
 from collections.abc import Callable, Sequence
 from time import monotonic
 from typing import Any
@@ -88,7 +87,7 @@ class RedisServer:
         """The run id that the server last gave."""
         self.on_replaced: Callable[[], None] = lambda: None
         """Is called when the address has led to another process."""
-        self._caller, self._counter = secrets.token_hex(8).encode(), CallCounter()
+        self._caller, self._counter = b"%016x" % rng.getrandbits(64), CallCounter()
         self._proven = ""
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""

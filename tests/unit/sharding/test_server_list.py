@@ -31,9 +31,15 @@ def list_shards(uid, count):
 def test_the_stored_form_is_kept():
     servers = msgspec.json.decode(STORED, type=ServerList)
 
-    assert msgspec.json.encode(servers).decode() == STORED
+    assert msgspec.json.encode(servers).decode().replace(',"primary":""', "") == STORED
     assert (list(servers.listed), servers.text) == (["x", "z"], "5 d")
     assert {servers.place(shard) for shard in SHARDS} == {("x", 0), ("x", 2), ("x", 4)}
+
+
+def test_a_stored_primary_outlasts_a_changed_configuration():
+    stored = STORED.replace('"outages":0}', '"outages":0,"primary":"f00d"}', 1)
+
+    assert msgspec.json.decode(stored, type=ServerList).reconfigure(CONFIGURED).listed["x"].primary == "f00d"
 
 
 def test_a_configured_list_places_shards_as_older_versions_do():
