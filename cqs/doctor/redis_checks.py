@@ -9,7 +9,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from cqs.cache.redis import replies, url
-from cqs.cache.redis.health import NO_EVICTION, ProbeResult, Unfit, has_append_only_file, look, read_memory_max
+from cqs.cache.redis.health import (
+    NO_EVICTION,
+    ProbeResult,
+    Unfit,
+    has_append_only_file,
+    is_volatile,
+    look,
+    read_memory_max,
+)
 from cqs.cache.redis.probe import FAILS
 from cqs.cache.redis.replies import ConnectionLost, in_words
 from cqs.cache.redis.server import CONTENT_SHARE
@@ -139,7 +147,8 @@ def _health(part: str, found: ProbeResult, budget_bytes: int) -> list[Finding]:
     wrong += check_clock(part, found.ahead_ms)
     name = f"Valkey {info['valkey_version']}" if "valkey_version" in info else f"Redis {version}"
     unknown = "; without CONFIG, whether it saves to disk is not known" if found.save_points is None else ""
-    return wrong or [ok(part, f"{name}, {_used(info) / 1e6:.0f} MB used, clock {found.ahead_ms:+.0f} ms{unknown}")]
+    used = f"{_used(info) / 1e6:.0f} MB used{' besides keys that it may evict' if is_volatile(info) else ''}"
+    return wrong or [ok(part, f"{name}, {used}, clock {found.ahead_ms:+.0f} ms{unknown}")]
 
 
 def _persistence(part: str, found: ProbeResult) -> Iterator[Finding]:

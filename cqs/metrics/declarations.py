@@ -385,7 +385,8 @@ CACHE_SERVERS = _declare(
 CACHE_MEMORY = _declare(
     "cqs_cache_memory_ratio",
     Kind.GAUGE,
-    "Used share of a Redis server's maxmemory, or without one of its machine's memory; 0 while it is not connected.",
+    "Used share of a Redis server's maxmemory, or without one of its machine's memory; 0 while it is not connected. "
+    "Evictable keys count as free.",
     labels=("server",),
 )
 CACHE_TROUBLE = _declare(

@@ -66,8 +66,8 @@ def evicting_any_key(_: Path) -> Iterator[str]:
     [
         (as_sentinel, "it is a Sentinel"),
         (without_scripts, "the user lacks permissions"),
-        (in_cluster_mode, "it runs in cluster mode"),
-        (evicting_any_key, "maxmemory-policy is allkeys-lru"),
+        (in_cluster_mode, "it runs in cluster mode, so it is not used: FIFO queues deliver nothing"),
+        (evicting_any_key, "maxmemory-policy is allkeys-lru, so it may evict messages and is not used: FIFO"),
     ],
     ids=["Sentinel", "no scripts", "cluster mode", "allkeys"],
 )

@@ -33,6 +33,7 @@ SHORT_SHARE = 0.97
 PROBE_S_MAX = 5.0
 SAMPLED_KEYS = 200
 _EVICTABLE = read_text("evictable")
+_UNUSED = "is not used: FIFO queues deliver nothing while they are on it"
 NO_EVICTION = (
     "set maxmemory-policy to noeviction or volatile-lru: in redis.conf, ElastiCache's parameter group, Memorystore's "
     "Redis configuration, Azure's advanced settings or Redis Cloud's data eviction policy"
@@ -75,7 +76,7 @@ def check_fit(fields: dict[str, str]) -> None:
     if mode == "sentinel":
         raise Unfit("it is a Sentinel, which holds no data", f"write {SENTINEL_FORM}")
     if mode == "cluster" or fields.get("cluster_enabled") == "1":
-        raise Unfit("it runs in cluster mode", _NO_CLUSTER)
+        raise Unfit(f"it runs in cluster mode, so it {_UNUSED}", _NO_CLUSTER)
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
         raise Unfit(f"it is Redis {version}", "use 6.2 or newer, or Valkey")
     if require_field(fields, "role") != "master":
@@ -85,7 +86,7 @@ def check_fit(fields: dict[str, str]) -> None:
         )
     if may_evict_any_key(fields):
         policy = _read_policy(fields)
-        raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages and is not used", NO_EVICTION)
+        raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages and {_UNUSED}", NO_EVICTION)
 
 
 def _read_policy(fields: Mapping[str, str]) -> str:
@@ -110,7 +111,7 @@ def _count_evictable(fields: Mapping[str, str]) -> dict[str, int]:
 
 
 async def deduct_evictable(send: Send, fields: dict[str, str]) -> dict[str, str]:
-    """Returns the fields with `used_memory` less an estimate of what the server would evict to make room, since another
+    """Returns the fields with `used_memory` less a low estimate of what the server would evict, since another
     application's cache keeps it at its limit. Deducts nothing if it refuses to tell. Raises CacheUnavailable."""
     counts = _count_evictable(fields)
     if not counts:

@@ -9,8 +9,9 @@ from cqs.cache.interface import Residency
 from cqs.cache.redis import keys
 from cqs.cache.redis.cache import FILL_LEASE_MS, KEEP_MS
 from cqs.cache.redis.expiry import KEYS_MAX, sweep
-from cqs.cache.redis.health import look
+from cqs.cache.redis.health import SAMPLED_KEYS, deduct_evictable, look, parse_info
 from cqs.cache.redis.incarnation import KEPT_MS, SEEN_MS
+from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.url import Address
 from cqs.clock import SystemClock
 from cqs.sharding.shard import shard_of
@@ -131,6 +132,29 @@ async def test_only_memory_that_cannot_be_evicted_counts_as_used(fifo, own, admi
         await reconnect(fifo.cache)
         assert server.capacity and not server.has_room(1) and server.memory_ratio > 0.8
     assert (await fifo.take()).residency is Residency.READY
+
+
+async def estimate_evictable(cache):
+    send = server_of(cache).link.call
+    fields = parse_info(await send(b"INFO"))
+    return int(fields["used_memory"]) - int((await deduct_evictable(send, fields))["used_memory"])
+
+
+async def test_a_few_large_keys_among_tiny_ones_leave_the_estimate_low_and_steady(fifo, admin):
+    before = admin.info()["used_memory"]
+    admin.eval("for i = 1, 5000 do redis.call('SETEX', i, 9999, string.rep('x', i % 200 == 0 and 2e5 or 1)) end", 0)
+
+    estimates = [await estimate_evictable(fifo.cache) for _ in range(30)]
+
+    assert 0 < max(estimates) <= min(1.5 * min(estimates), admin.info()["used_memory"] - before)
+
+
+async def test_the_estimate_does_bounded_work_when_many_keys_have_expired(admin):
+    """One transaction, so that Redis removes no key by itself meanwhile."""
+    steps = admin.pipeline().eval("for i = 1, 20000 do redis.call('PSETEX', i, 1, 'x') end", 0)
+    *_, left = steps.eval(read_text("evictable"), 0, 0, 20_000, SAMPLED_KEYS).dbsize().execute()
+
+    assert left > 20_000 - 2 * SAMPLED_KEYS
 
 
 async def test_a_server_that_hides_the_sizes_of_keys_is_used_sparingly(fifo, admin):
