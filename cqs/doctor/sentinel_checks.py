@@ -31,6 +31,11 @@ async def check_sentinels(part: str, address: Address) -> list[Finding]:
     if True in lacks and False not in lacks:
         to_do = "start the others, or run SENTINEL RESET on the rest if they are gone for good"
         findings.append(warning(part, "too few Sentinels are up for a failover", to_do))
+    elif places and False not in lacks and 2 * len(masters) <= len(places):  # None may be asked for the quorum.
+        text = (
+            f"only {len(masters)} of {len(places)} Sentinels can be asked; no failover is possible without a majority"
+        )
+        findings.append(warning(part, text, "bring the others back"))
     return findings
 
 

@@ -144,6 +144,8 @@ def test_doctor_warns_when_two_of_three_sentinels_are_gone(start_sentinel, tmp_p
         told = str(examine(tmp_path, ports))
         assert all(f"{port}: can't be reached" in told for port in ports[1:])
         assert examine(tmp_path, ports[:1])[-1][:2] == ("warning", "too few Sentinels are up for a failover")
+        left.execute_command("ACL", "SETUSER", "default", "-@all", "+sentinel|get-master-addr-by-name")
+        assert "no failover is possible" in examine(tmp_path, ports)[-1][1]
 
 
 @needs("openssl")

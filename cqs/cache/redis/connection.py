@@ -7,14 +7,14 @@ and costs several times the CPU. Replies are matched by position, so a cancelled
 shift anybody's answer. Long silence or a protocol error closes the connection and fails all outstanding calls, which
 may have taken effect. Reconnects with full jitter.
 
-A server is silent if calls wait and no reply arrives for `timeout_s`; one that keeps answering is busy, however long a
+A server is silent if calls wait and no byte arrives for `timeout_s`; one that keeps answering is busy, however long a
 call waits. Silence is counted in checks, not by the clock, so a stall of this process counts as one check at most.
 
 A silent server may only be stalled, and a call that is given up is in doubt, which costs more than a short wait. So
 silence is reported at once, for the failover to count from, but the calls wait for `grace_s` more:
 
-    last reply ─── timeout_s ────► is_silent ──── grace_s ────► the connection is closed, and its calls fail
-                                       └── a reply arrives: all calls get their answers
+    last byte ──── timeout_s ────► is_silent ──── grace_s ────► the connection is closed, and its calls fail
+                                       └── a byte arrives: all calls get their answers
 """
 
 from __future__ import annotations
@@ -163,6 +163,8 @@ class Connection:
         self._is_watching = bool(self._pending) and not self._is_closed
         if not self._is_watching:
             return
+        if self._driver is not None and self._driver.has_received:
+            self._driver.has_received, self._silent_checks = False, 0
         self._silent_checks += 1
         if self._silent_checks >= CHECKS_PER_TIMEOUT + (self._grace_checks if self._is_ready else 0):
             self._is_watching = False

@@ -7,11 +7,12 @@ They send nothing but AUTH by themselves, so they need no further permission. Th
 from __future__ import annotations
 
 import ssl
+import weakref
 from collections.abc import Sequence
 from typing import Any
 
 from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
-from redis.asyncio.connection import AbstractConnection
+from redis.asyncio.connection import AbstractConnection, DefaultParser
 from redis.exceptions import AuthenticationError, InvalidResponse, RedisError
 
 from cqs.cache.redis.replies import explain_login, find_os_error, is_reply
@@ -24,6 +25,9 @@ READ_BYTES_MAX = 1 << 18
 
 class Driver(AbstractConnection):
     """Extends each kind of redis-py's connections."""
+
+    has_received = False
+    """Set whenever bytes arrive, even if they complete no reply. Its reader may clear it."""
 
     async def connect(self) -> None:
         """Connects and logs in. Raises RedisError, or CacheUnavailable if the login is refused: the server's own words
@@ -42,6 +46,19 @@ class Driver(AbstractConnection):
         it among the commands of the next connection. redis-py has no public way to do this."""
         if writer := getattr(self, "_writer", None):
             writer.transport.abort()
+
+
+class _Parser(DefaultParser):  # type: ignore[misc,valid-type]
+    """Extends redis-py's parser for hiredis, to set `Driver.has_received`."""
+
+    def on_connect(self, connection: Driver) -> None:
+        super().on_connect(connection)
+        self._driver = weakref.proxy(connection)
+
+    async def read_from_socket(self) -> bool:
+        await super().read_from_socket()
+        self._driver.has_received = True
+        return True
 
 
 class _UnixDriver(Driver, UnixDomainSocketConnection):
@@ -98,6 +115,7 @@ async def build_pool(address: Address, timeout_s: float | None = None) -> Connec
     return ConnectionPool(
         **place,
         protocol=2,
+        parser_class=_Parser,
         driver_info=None,
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,

@@ -51,3 +51,22 @@ async def test_a_reply_to_nothing_is_shown(tmp_path: Path) -> None:
     reason = await reason_of(tmp_path / "other.sock", b"+HELLO\r\n", is_early=True)
 
     assert reason == "sent an invalid reply, unasked"
+
+
+async def test_a_reply_that_is_still_arriving_is_not_silence(tmp_path: Path) -> None:
+    accepted = asyncio.Queue[asyncio.StreamWriter]()
+    server = await asyncio.start_unix_server(lambda _, writer: accepted.put_nowait(writer), tmp_path / "s")
+    link = Connection(Address(path=str(tmp_path / "s")), random.Random(1), timeout_s=600)
+    await link.start()
+    writer, reply = await accepted.get(), link.call(b"GET", b"key")
+
+    for byte in b"$30\r\n" + b"x" * 30 + b"\r\n":
+        link._watch()
+        writer.write(bytes([byte]))
+        for _ in range(5):
+            await asyncio.sleep(0)
+
+    assert (await reply, link.losses) == (b"x" * 30, 0)
+    await link.close()
+    writer.close()
+    server.close()

@@ -25,3 +25,11 @@ async def test_doctor_says_what_the_server_says(place: str, package: str, monkey
 
     with pytest.raises(CannotStart, match=r"pip install .*'hiredis>="):
         await examine(loaded, SystemClock())
+
+
+@pytest.mark.parametrize("version", ["5.2.1", "8.0.1"])
+def test_an_old_client_is_refused(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redis.__version__", version)
+
+    with pytest.raises(CannotStart, match=f"{version} is too old.*pip install"):
+        cqs.cache.redis.check_client()
