@@ -34,6 +34,11 @@ class Status(StrEnum):
     ALLOWED = "allowed"
 
 
+def name_kind(kind: str) -> str:
+    """Returns what texts call a kind of finding. Tables and metrics keep a released name for an undecided loss."""
+    return "undecided loss" if kind == "perhaps ended" else kind
+
+
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
     """Counts what became of some messages. Each acknowledged one is `ended`, `open`, `lost` or `undecided`."""
 
@@ -80,9 +85,15 @@ class Example(msgspec.Struct, frozen=True, kw_only=True):
     message_id: str = ""
     address: str = ""
     at_ms: int = 0
+    found_ms: int = 0
+    """The time of the event that shows it, or 0 if that is unknown."""
     cause: str = ""
     """The `text` of the incident that explains it, or leaves it undecided."""
     detail: str = ""
+
+    @property
+    def is_loss(self) -> bool:
+        return self.status is Status.VIOLATION and self.kind in ("lost", "not received", "corrupted")
 
 
 class Statement(Counts, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ A time line has a few columns of equal length. The audit gives a verdict on each
 in one minute or hour. A column has the worst verdict of its windows, so one bad minute in a month fills a whole column.
 
                             ▼      accounted for until here
-    [✓] [✓] [✕] [ ] [?] [✓] […]    verdicts
+    [✓] [✓] [✕] [ ] [?] [✓!] […]   verdicts; ! = a loss was found then
     ▲1          ▲2+                incidents, by their numbers
     11:40           12:00          ticks
 """
@@ -24,7 +24,12 @@ COLUMNS_MAX = 36
 COLUMNS_PER_TICK = 4
 SYMBOLS = {"proven": "✓", "pending": "…", "unproven": "?", "violated": "✕", "idle": "·"}
 """The symbol of each verdict. A period is idle if it is accounted for, and had no messages."""
-LEGEND = (*(f"{symbol} {verdict}" for verdict, symbol in SYMBOLS.items()), "▲ incident", "▼ accounted for until here")
+LEGEND = (
+    *(f"{symbol} {verdict}" for verdict, symbol in SYMBOLS.items()),
+    "! loss found",
+    "▲ incident",
+    "▼ accounted for until here",
+)
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
 _STEPS_MS = [minutes * WINDOW_MS for minutes in (1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720)]
 _VERDICTS = get_args(WindowVerdict)
@@ -41,6 +46,13 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
     incidents: dict[int, Incident]
     """The period's faults and gaps in the journal, by their numbers in the statement, which count from 1."""
     examples: tuple[Example, ...]
+    """The findings about the messages that were sent in the period."""
+    found: tuple[Example, ...] = ()
+    """The losses of earlier messages that were found in the period."""
+
+    @property
+    def listed(self) -> list[Example]:
+        return sort_by_queue((*self.examples, *self.found))
 
     @property
     def counts(self) -> dict[str, int]:
@@ -54,7 +66,8 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
     def summary(self) -> str:
         """Returns the counts that are not zero, in words."""
         counts = [(count, name.removesuffix("s") if count == 1 else name) for name, count in self.counts.items()]
-        return ", ".join(f"{count:,} {name}" for count, name in counts if count) or "No messages"
+        text = ", ".join(f"{count:,} {name}" for count, name in counts if count) or "No messages"
+        return f"{text}. A loss of earlier messages was found" if self.found else text
 
     @property
     def is_cut(self) -> bool:
@@ -78,7 +91,7 @@ class Column(msgspec.Struct, frozen=True):
 
     @property
     def symbol(self) -> str:
-        return SYMBOLS[self.period.verdict]
+        return SYMBOLS[self.period.verdict] + "!" * bool(self.period.found)
 
     @property
     def incident_label(self) -> str:
@@ -88,9 +101,11 @@ class Column(msgspec.Struct, frozen=True):
 
 
 def select_all(statement: Statement) -> Period:
-    """Returns the period that covers the statement, including its pending windows."""
+    """Returns the period that covers the statement, including its pending windows and the times at which losses were
+    found."""
     times = [time for one in statement.windows for time in (one.from_ms, one.until_ms)]
     times += filter(None, (statement.from_ms, statement.until_ms))
+    times += [one.found_ms + 1 for one in statement.examples if one.is_loss and _is_dated(one)]
     return select_period(statement, min(times, default=0) // WINDOW_MS * WINDOW_MS, max(times, default=0))
 
 
@@ -137,6 +152,15 @@ def format_period(from_ms: int, until_ms: int) -> str:
     return f"{start} to {end.removeprefix(format_time(from_ms, '%Y-%m-%d '))} UTC"
 
 
+def format_found(example: Example) -> str:
+    """Formats when a finding was made; "" if that is unknown, as when the audit was only told that queues are empty."""
+    return format_time(example.found_ms) if _is_dated(example) else ""
+
+
+def _is_dated(example: Example) -> bool:
+    return example.found_ms > 0 and format_time(example.found_ms) != "?"
+
+
 def _choose_step(period: Period) -> int:
     has_hours = any(one.until_ms - one.from_ms > WINDOW_MS for one in period.windows)
     for step in _STEPS_MS:
@@ -159,4 +183,7 @@ def _build_period(statement: Statement, from_ms: int, until_ms: int) -> Period:
             if one.from_ms < until_ms and (one.from_ms >= from_ms or one.until_ms > from_ms)
         },
         examples=tuple(one for one in statement.examples if from_ms <= one.window_ms < until_ms),
+        found=tuple(
+            one for one in statement.examples if one.is_loss and one.window_ms < from_ms <= one.found_ms < until_ms
+        ),
     )

@@ -16,8 +16,9 @@ import jinja2
 from jinja2 import Environment, FileSystemBytecodeCache, FileSystemLoader, StrictUndefined
 from jinja2.bccache import Bucket
 
+from cqs.statement import name_kind
 from cqs.tag_names import describe_unknown_tags
-from cqs.timeline import format_period
+from cqs.timeline import format_found, format_period
 
 from .bodies import preview
 from .envelopes import read_envelope, unwrap
@@ -74,7 +75,7 @@ class Templates:
         self._environment.filters.update(FILTERS)
         self._environment.globals.update(preview=preview, read_envelope=read_envelope, unwrap=unwrap)
         self._environment.globals["sparkline"] = sparkline
-        self._environment.globals["format_period"] = format_period
+        self._environment.globals.update(format_period=format_period, format_found=format_found, name_kind=name_kind)
         self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()

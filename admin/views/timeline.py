@@ -13,7 +13,7 @@ from cqs import ids
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.queue import QueueName
 from cqs.statement import Example, Statement, Window
-from cqs.timeline import LEGEND, Column, Period, lay_out, select_all, select_period, sort_by_queue
+from cqs.timeline import LEGEND, Column, Period, lay_out, select_all, select_period
 
 from ..context import RequestContext
 from ..queries.statements import ENTRIES_MAX, NUMBER_MAX
@@ -45,8 +45,8 @@ def build_timeline(context: RequestContext, statement: Statement) -> Timeline:
     period = select_period(statement, from_ms, until_ms) if is_chosen else whole
     notable = [one for one in period.windows if one.verdict in ("violated", "unproven") or one.explained]
     notable.sort(key=lambda one: (one.verdict != "violated", one.verdict != "unproven", -one.from_ms))
-    visible = [one for one in period.examples if context.viewer.sees(one.account)] if is_chosen else []
-    examples, pages = paged(sort_by_queue(visible), context.number("page", 1, 1, ENTRIES_MAX), PAGE_SIZE)
+    visible = [one for one in period.listed if context.viewer.sees(one.account)] if is_chosen else []
+    examples, pages = paged(visible, context.number("page", 1, 1, ENTRIES_MAX), PAGE_SIZE)
     rows = [(one, _link_history(context, one)) for one in examples]
     return Timeline(period, is_chosen, lay_out(statement, period), notable, rows, pages)
 

@@ -464,7 +464,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.queue }} may have lost messages"
+          summary: "{{ $labels.queue }} has undecided messages"
           description: "They are no longer in the store. The journals show no end for them, but some events are missing."
           runbook: docs/guides/alerts.md#cqsmessagesperhapslost
       - alert: CqsMessagesResurrected

@@ -78,10 +78,7 @@ _OF_THE_JOURNAL = {
         "copies of publishes were acknowledged and not sent",
     ),
     Kind.NOT_RECEIVED: ("acknowledged message is lost", "acknowledged messages are lost"),
-    Kind.PERHAPS_ENDED: (
-        "message may have ended without a record, or is lost",
-        "messages may have ended without a record, or are lost",
-    ),
+    Kind.PERHAPS_ENDED: ("missing message is undecided", "missing messages are undecided"),
     Kind.OLDER: (
         "message is older than the journal, which can't tell who sent it",
         "messages are older than the journal, which can't tell who sent them",
@@ -155,10 +152,9 @@ def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
     """Lists the reasons why nothing can be proven, whatever was found."""
     doubts: list[str] = []
     if integrity.gaps:
-        touched = counted(totals.holes, "message") if totals.holes else "an unknown number of messages"
         doubts.append(
-            f"{touched} touched by gaps: {integrity.missing_text} events of the journal "
-            f"are missing or changed ({_named(integrity.gaps)}){_pruned(integrity.pruned)}"
+            f"the journal has gaps: {integrity.missing_text} events are missing or changed "
+            f"({_named(integrity.gaps)}){_pruned(integrity.pruned)}"
         )
     if integrity.sampled > 1:
         unseen = totals.acknowledged * (integrity.sampled - 1)

@@ -10,7 +10,7 @@ from enum import Enum
 from html import escape
 from typing import Any
 
-from cqs.statement import Status
+from cqs.statement import Status, name_kind
 from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.report.html import bullets, number, section, table
@@ -25,7 +25,7 @@ class Severity(Enum):
     """Says what a kind of finding means for the verdict. The worst comes first."""
 
     VIOLATION = "violation"
-    DOUBT = "in doubt"
+    DOUBT = "undecided"
     ALLOWED = "no violation"
 
 
@@ -63,7 +63,7 @@ _APPARENT = "As it appears in the lines that were read. The reasons at the top s
 _NOT_RECEIVED = {
     Severity.VIOLATION: "Receivers emptied the queues, so these are lost.",
     Severity.DOUBT: "These are lost, or still waiting.",
-    Severity.ALLOWED: "These are open, unless they are listed as lost.",
+    Severity.ALLOWED: "These are open.",
 }
 _AT_SEND = (Kind.LOST, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.EARLIER, Kind.LOST_TO_POP, Kind.VIEWS_DIFFER)
 _MOMENTS = dict.fromkeys(_AT_SEND, "sent") | dict.fromkeys((Kind.DUPLICATE, Kind.POPPED_TWICE), "first delivered")
@@ -105,7 +105,7 @@ def render_findings(views: Mapping[str, Audit], differences: Differences) -> str
     order = list(Severity)
     worst = {kind: min((severity for severity, _ in parts), key=order.index) for kind, parts in found.items() if parts}
     cards = [
-        f'<article class="{worst[kind].name.lower()}"><h3>{kind.value}</h3><p>{escape(MEANINGS[kind])}</p>'
+        f'<article class="{worst[kind].name.lower()}"><h3>{name_kind(kind)}</h3><p>{escape(MEANINGS[kind])}</p>'
         f"{''.join(text for _, text in found[kind])}</article>"
         for kind in sorted(worst, key=lambda kind: order.index(worst[kind]))
     ]

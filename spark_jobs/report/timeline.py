@@ -5,10 +5,10 @@ from __future__ import annotations
 from msgspec.structs import asdict
 
 from cqs import timeline
-from cqs.statement import Statement
+from cqs.statement import Statement, name_kind
 from spark_jobs.report.html import bullets, section, table
 
-_HEAD = {name: name for name in ("account", "queue", "status", "kind", "window", "message", "cause", "detail")}
+_HEAD = {name: name for name in ("account", "queue", "status", "kind", "sent", "found", "message", "cause", "detail")}
 _CUT = "<p>This list is cut. The audit's tables <code>findings</code> and <code>messages</code> have all.</p>"
 
 
@@ -34,8 +34,14 @@ def _render_column(column: timeline.Column) -> str:
 
 def _render_period(period: timeline.Period) -> str:
     rows = [
-        asdict(one) | {"window": timeline.format_time(one.window_ms), "message": one.message_id or one.address}
-        for one in timeline.sort_by_queue(period.examples)
+        asdict(one)
+        | {
+            "kind": name_kind(one.kind),
+            "sent": timeline.format_time(one.window_ms),
+            "found": timeline.format_found(one),
+            "message": one.message_id or one.address,
+        }
+        for one in period.listed
     ]
     return (
         f'<div class="period" id="at-{period.from_ms}"><h3>{period.label}</h3><p>{period.summary}.</p>'

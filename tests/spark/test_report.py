@@ -273,8 +273,8 @@ def test_findings_over_a_gap_are_only_apparent(tmp_path: Path, has_gap: bool) ->
     assert ("As it appears in the lines that were read" in page) is has_gap
 
 
-def test_gap_that_left_no_trace_touched_an_unknown_number() -> None:
-    assert found(has_gap=True).verdict.reasons[0].startswith("an unknown number of messages touched by gaps")
+def test_gap_that_left_no_trace_is_a_reason() -> None:
+    assert found(has_gap=True).verdict.reasons[0].startswith("the journal has gaps")
 
 
 def test_queues_of_one_name_are_told_apart_by_their_accounts() -> None:

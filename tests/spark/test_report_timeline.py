@@ -2,6 +2,8 @@
 
 import re
 
+from msgspec.structs import replace
+
 from cqs.statement import Statement
 from spark_jobs.report.timeline import render_timeline
 from tests.statements import LOST_ID, build_month
@@ -20,3 +22,12 @@ def test_the_report_links_each_column_to_its_messages():
 
 def test_a_statement_of_no_time_has_no_section():
     assert render_timeline(Statement(text="", from_ms=0, until_ms=0)) == ""
+
+
+def test_a_finding_has_its_name_in_texts_and_the_time_when_it_was_found():
+    month = build_month()
+    example = replace(month.examples[0], kind="perhaps ended", found_ms=month.until_ms - 180_000)
+
+    html = render_timeline(replace(month, examples=(example,)))
+
+    assert "undecided loss" in html and "perhaps" not in html and "2027-01-01 11:57" in html

@@ -70,11 +70,11 @@ def test_one_loss_stands_before_two_hundred_duplicates_and_both_have_examples(tm
     ("kind", "how", "severity"),
     [
         ("not received", {}, "violation"),
-        ("not received", {"is_drained": False}, "in doubt"),
-        ("not received", {"has_gap": True}, "in doubt"),
+        ("not received", {"is_drained": False}, "undecided"),
+        ("not received", {"has_gap": True}, "undecided"),
         ("not received", {"is_drained": False, "store": Reconciled(stored=2)}, "no violation"),
         ("not due yet", {"store": Reconciled(stored=2)}, "no violation"),
-        ("fifo order", {"has_gap": True}, "in doubt"),
+        ("fifo order", {"has_gap": True}, "undecided"),
         ("corrupted", {"has_gap": True}, "violation"),
     ],
 )

@@ -50,3 +50,19 @@ def test_time_without_a_window_is_idle_only_if_it_is_accounted_for():
     columns = lay_out(statement, select_period(statement, statement.from_ms, NOON_MS + WINDOW_MS))
 
     assert [one.period.verdict for one in columns] == ["idle", "pending"]
+
+
+def test_a_loss_shows_where_it_was_found_as_well_as_where_it_was_sent():
+    loss = replace(MONTH.examples[0], found_ms=NOON_MS - HOUR_MS)
+    statement = replace(MONTH, examples=(loss,))
+
+    sent, found = [one for one in lay_out(statement, select_all(statement)) if one.period.listed == [loss]]
+
+    assert (sent.symbol, found.symbol) == ("✕", "…!")
+    assert found.period.summary.endswith("A loss of earlier messages was found")
+
+
+def test_a_loss_that_was_found_at_no_known_time_does_not_stretch_the_line():
+    statement = replace(MONTH, examples=(replace(MONTH.examples[0], found_ms=1 << 62),))
+
+    assert select_all(statement).until_ms == select_all(MONTH).until_ms

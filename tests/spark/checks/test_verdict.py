@@ -31,7 +31,7 @@ def test_nothing_lost_is_never_said_over_a_gap() -> None:
     verdict = decide(totals(), GAP, is_drained=True)
 
     assert (verdict.state, verdict.lost_text) == (State.UNPROVEN, "unproven")
-    assert "10 messages touched by gaps: 12 events" in verdict.reasons[0]
+    assert "the journal has gaps: 12 events" in verdict.reasons[0]
     assert " lost unproven " in format_verdict_line(totals(), verdict, "r")
 
 
@@ -133,7 +133,7 @@ def test_gap_that_is_seen_explains_before_a_node_that_is_not() -> None:
 
     assert verdict.state is State.UNPROVEN
     assert [reason.split(":")[0] for reason in verdict.reasons] == [
-        "10 messages touched by gaps",
+        "the journal has gaps",
         "10 messages were received that nobody sent",
     ]
     assert verdict.reasons[1].endswith(": a gap in the journal of n may explain it")
@@ -240,7 +240,7 @@ def test_loss_is_explained_by_what_is_missing_later_and_not_by_what_is_missing_b
     assert (after.state, after.lost, after.reasons) == (
         State.UNPROVEN,
         None,
-        ("1 message may have ended without a record, or is lost: a gap in the journal of n may explain it",),
+        ("1 missing message is undecided: a gap in the journal of n may explain it",),
     )
     assert (sound.state, sound.lost) == (State.PROVEN, 0)
 

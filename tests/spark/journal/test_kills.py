@@ -105,7 +105,8 @@ def check(found: Audit, lines: list[Line], kinds: set[GapKind]) -> None:
     assert unsent
     assert {gap.kind for gap in found.integrity.gaps} == kinds
     assert found.verdict.state is State.UNPROVEN
-    assert found.verdict.reasons[0].startswith(f"{len(unsent)} messages touched by gaps: ")
+    assert found.verdict.reasons[0].startswith("the journal has gaps: ")
+    assert found.totals.holes == len(unsent)
     assert " lost unproven " in line
     assert "lost 0" not in line
     assert found.totals.acknowledged == len(addresses(lines, EventName.SENT))
