@@ -31,6 +31,8 @@ RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs
 """Message attributes in which a sender states its run, its own name, and the index of the message among its own."""
 UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
+STORED, ABSENT = "stored", "absent"
+"""What a read of the store found after a write with an unknown outcome."""
 STATED_MAX = 128
 """How many bytes of the attributes `cqs.run`, `cqs.sender` and `cqs.index` are kept. Without a limit, one sender could
 fill the buffer, and every report."""
@@ -107,6 +109,16 @@ class EventName(StrEnum):
     CLOSED = "closed"
 
 
+class Intent(StrEnum):
+    """Names what a write to the store is to do with a message."""
+
+    ADD = "add"
+    DELETE = "delete"
+    MOVE = "move"
+    EXPIRE = "expire"
+    POP = "pop"
+
+
 class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """Holds the fields that a line of text has once."""
 
@@ -164,7 +176,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     visible_ms: int = 0
     begun_ms: int = 0
     """deleted, FIFO queues: when the delete began. The group's next message may be received before the delete is
-    reported."""
+    reported. doubtful, queue_doubtful: when the write began."""
     sender_id: str = ""
     run: str = ""
     sender: str = ""
@@ -197,7 +209,9 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """The message id that the publisher got."""
     outcome: str = ""
     """A `cqs.topic.CopyOutcome`, UNMATCHED or DUPLICATE. If a queue took the copy, `queue` is that one and `address`
-    the id that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`."""
+    the id that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`.
+    doubtful: STORED or ABSENT, as a read of the store found the message at `at_ms`; "" if it was not read.
+    queue_doubtful: the same of the queue in this generation."""
     endpoint: str = ""
     reason: str = ""
     """The ARN of a subscribed queue that did not take the copy, and why. A webhook's URL is always given."""
@@ -217,6 +231,18 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive: `ConsumerCalls` as JSON."""
     batch_ids: str = ""
     """alive: the ids of a batch that may have duplicates, separated by spaces."""
+    intent: str = ""
+    """doubtful: the `Intent` of the write; "" from a server that records none. A write that got its ordinary event has
+    no such event. Any other has one, and another with its `outcome` once the store has been read. A move also has the
+    fields `to_*`, and its copy has an intent of its own."""
+    missing: str = ""
+    """alive: addresses, separated by spaces, that this server found gone from this shard without knowing of their end.
+    Another server may have ended them."""
+    census: str = ""
+    """alive: what the store holds of this shard, as a `cqs.census.Census`."""
+    counted_ms: int = 0
+    """alive, without a queue: all queues have been counted. If a message left a queue's present generation before this
+    time, an earlier census shows it gone."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}
