@@ -71,6 +71,8 @@ class Alive(NamedTuple):
     faults: str = ""
     consumers: str = ""
     batch_ids: str = ""
+    census: str = ""
+    counted_ms: int = 0
 
 
 _NAMES = {

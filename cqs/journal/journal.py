@@ -105,11 +105,11 @@ class Journal:
             self._sent.add(queue, messages, (messages[0].sender_id, messages[0].sent_ms))
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.DEDUPLICATED, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DEDUPLICATED, queue, self.sample(addresses))
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._note_arrival(queue, min(addresses, default=ids.END))
-        self.buffer.put(EventName.DOUBTFUL, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DOUBTFUL, queue, self.sample(addresses))
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
@@ -133,7 +133,7 @@ class Journal:
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         if self._sample_every > 1:
-            addresses = self._chosen(addresses)
+            addresses = self.sample(addresses)
         if addresses:
             self._deleted.add(queue, addresses, begun_ms)
 
@@ -146,7 +146,7 @@ class Journal:
         self.buffer.put(EventName.REVEALED, queue, [count])
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.EXPIRED, queue, self._chosen(addresses))
+        self.buffer.put(EventName.EXPIRED, queue, self.sample(addresses))
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         self._note_arrival(target, min((new.address for _, new in messages), default=ids.END))
@@ -196,6 +196,14 @@ class Journal:
     def oldest_of_all(self, oldest_ms: int) -> None:
         """Records that the store holds no message of any queue from before that time."""
         self.oldest(_NO_QUEUE, oldest_ms)
+
+    def record_census(self, shard: Queue, text: str) -> None:
+        """Records what the store holds of this shard (`cqs.census`)."""
+        self.buffer.put(EventName.ALIVE, shard, [Alive(census=text)])
+
+    def record_counted(self, counted_ms: int) -> None:
+        """Records until when all queues have been counted (`cqs.events.Line.counted_ms`)."""
+        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(counted_ms=counted_ms)])
 
     def record_runs(self, runs: Sequence[Run]) -> None:
         """Writes what the store's record says of these runs."""
@@ -261,7 +269,8 @@ class Journal:
             self.buffer.put(EventName.RECEIVED_NOTHING, queue, [(count, last_ms)])
         self._empty_receives.clear()
 
-    def _chosen(self, addresses: Sequence[int]) -> Sequence[int]:
+    def sample(self, addresses: Sequence[int]) -> Sequence[int]:
+        """Returns the addresses of those messages whose events are recorded."""
         if self._sample_every == 1:
             return addresses
         return [address for address in addresses if self._is_chosen(address)]
