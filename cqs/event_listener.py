@@ -142,10 +142,12 @@ class NullListener:
 
 class CompositeListener:
     """Forwards each event to several listeners, in order. The methods of the three frequent events are looked up once:
-    a look-up that meets another class each time is slow."""
+    a look-up that meets another class each time is slow. The listener that is also the `intent_log` is not told of
+    unknown outcomes, of which its intents say more."""
 
-    def __init__(self, *listeners: EventListener) -> None:
+    def __init__(self, *listeners: EventListener, intent_log: object = None) -> None:
         self._all = listeners
+        self._without_intents = [listener for listener in listeners if listener is not intent_log]
         self._sent = [listener.sent for listener in listeners]
         self._received = [listener.received for listener in listeners]
         self._deleted = [listener.deleted for listener in listeners]
@@ -159,7 +161,7 @@ class CompositeListener:
             listener.deduplicated(queue, addresses)
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        for listener in self._all:
+        for listener in self._without_intents:
             listener.doubtful(queue, addresses)
 
     def received(
@@ -205,7 +207,7 @@ class CompositeListener:
             listener.queue_deleted(queue)
 
     def queue_doubtful(self, queue: Queue) -> None:
-        for listener in self._all:
+        for listener in self._without_intents:
             listener.queue_doubtful(queue)
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:

@@ -26,6 +26,7 @@ from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses
+from cqs.intent import IntentLog
 from cqs.message import Message
 from cqs.node import bootstrap
 from cqs.queue import Queue, QueueName
@@ -219,7 +220,12 @@ class Bench:
         """Returns a new engine on the same store and clock, with an empty cache that is filled as at a server's
         start."""
         return await make_bench(
-            tuning=self.engine.tuning, store=self.store, clock=self.clock, seed=self.seed + 1, listener=self.listener
+            tuning=self.engine.tuning,
+            store=self.store,
+            clock=self.clock,
+            seed=self.seed + 1,
+            listener=self.listener,
+            intent_log=self.engine.intent_log,
         )
 
 
@@ -260,6 +266,7 @@ async def make_bench(
     scans: StoreScans | None = None,
     wakeups: Wakeups | None = None,
     is_started: bool = True,
+    intent_log: IntentLog | None = None,
 ) -> Bench:
     """Builds an engine and, if `is_started`, fills its cache from the store. `cluster`: makes it one of several nodes
     that share a store and a cache. `link`: what the engine calls in place of `cache`."""
@@ -280,6 +287,7 @@ async def make_bench(
         waiters=Waiters(),
         receipts=Receipts(await store.secret()),
         listener=listener,
+        intent_log=intent_log,
         tuning=tuning or Tuning(),
         cluster=cluster or build_standalone(clock),
         scans=scans or StoreScans(),

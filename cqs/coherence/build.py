@@ -21,11 +21,13 @@ from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.idle import IdleQueues
+from cqs.coherence.intents import Intents
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.loader import Loader
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.loading.windows import Windows
+from cqs.coherence.missing import MissingMessages
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.fifo_path import FifoPath
 from cqs.coherence.paths.lease_path import LeasePath
@@ -54,6 +56,7 @@ from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
+from cqs.intent import IntentLog
 from cqs.message import Attribute
 from cqs.metrics.node import NodeMetrics
 from cqs.store.interface import Store
@@ -79,16 +82,20 @@ class Coherence:
         waiters: Waiters,
         wakeups: Wakeups,
         listener: EventListener,
+        intent_log: IntentLog | None,
         metrics: NodeMetrics,
         background: Background,
         on_queue_gone: Callable[[], None],
         read_pool_sequence: Callable[[Sequence[Attribute]], int],
         is_leases_on: bool,
         is_strict: bool,
+        is_local: bool,
         window_size: int,
     ) -> None:
         self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
         self.faults = FaultRecorder(clock=clock, cluster=cluster, activity=self.activity, is_leases_on=is_leases_on)
+        self.intents = Intents(intent_log, clock, store, scans, is_local=is_local)
+        missing = MissingMessages(log=intent_log, store=store, background=background)
         self.dirty = DirtySet()
         self.fallback_leases = FallbackLeases()
         self.registry_sync = RegistrySync(
@@ -133,6 +140,8 @@ class Coherence:
             is_tag_on=not is_strict,
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
             reload=lambda queue: self.filler.reload(queue),
+            intents=self.intents,
+            missing=missing,
         )
         self.damaged = DamagedMessages(clock=clock, store=store, registry=registry, expiry=self.expiry, idle=self.idle)
         loader = Loader(
@@ -220,6 +229,7 @@ class Coherence:
             epochs=self.epochs,
             windows=self.windows,
             dirty=self.dirty,
+            missing=missing,
         )
         self.lease_expiry = LeaseExpiry(
             clock=clock,
@@ -286,6 +296,7 @@ class Coherence:
             filler=self.filler,
             fallback_leases=self.fallback_leases,
             idle=self.idle,
+            missing=missing,
         )
         self.releases = Releases(
             store=store,
@@ -352,6 +363,7 @@ class Coherence:
             marks=self.marks,
             idle=self.idle,
             updates=self.updates,
+            intents=self.intents,
         )
         self.fifo_path = FifoPath(
             clock=clock,
@@ -413,6 +425,7 @@ class Coherence:
             suspect=self.suspect,
             releases=self.releases,
             updates=self.updates,
+            intents=self.intents,
         )
         self.pools = Pools(
             clock=clock,
@@ -441,6 +454,8 @@ class Coherence:
             filler=self.filler,
             updates=self.updates,
             idle=self.idle,
+            intents=self.intents,
+            missing=missing,
         )
         self.dead_letters: DeadLetters = DeadLetters(
             clock=clock,

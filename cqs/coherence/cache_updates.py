@@ -11,6 +11,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
+from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
@@ -29,6 +30,7 @@ class CacheUpdates:
     filler: Filler
     fallback_leases: FallbackLeases
     idle: IdleQueues
+    missing: MissingMessages
 
     async def put(
         self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
@@ -82,6 +84,7 @@ class CacheUpdates:
             m has lease 6: left                                     removes m: delivers it  m is lost
         """
         numbers = {one.address: one.receive_number for one in gone}
+        self.missing.report(queue, list(numbers))
         cached = await self.look_up(queue, list(numbers)) if gone else ()
         held = {one.address: one.receive_number for one in cached if one and one.state is State.IN_FLIGHT}
         await self.remove(queue, [address for address, own in numbers.items() if held.get(address, own) == own])

@@ -33,12 +33,15 @@ from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.clock_guard import HOLD_MS, ClockGuard
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
+from cqs.coherence.intents import Intents
+from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError
 from cqs.event_listener import EventListener
 from cqs.failure import Failure
+from cqs.intent import Intent, Write
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged
@@ -76,6 +79,8 @@ class Expiry:
     scans: StoreScans
     registry: Registry
     listener: EventListener
+    intents: Intents
+    missing: MissingMessages
     background: Background
     marks: DirtyMarks
     registry_sync: RegistrySync
@@ -193,7 +198,9 @@ class Expiry:
             return False
         await self.registry_sync.read_current(known.key)
         queue = self.registry.of_storage(known.storage_id)
-        if queue is None or not (expired := await self._filter_expired(queue, addresses)):
+        if queue is None or not (addresses := await self.missing.exclude(queue, addresses)):
+            return True
+        if not (expired := await self._filter_expired(queue, addresses)):
             return True
         if not self.is_dead_lettering(queue):
             if await self._is_agreed(queue):
@@ -273,9 +280,13 @@ class Expiry:
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown. A
         message that a damaged database can't delete is left, since it would hold up all that expire after it."""
+        opened: Sequence[Intent] = ()
         try:
-            await delete_from_store(self.store, self.listener, [(queue, addresses)])
+            opened = await delete_from_store(
+                self.store, self.listener, self.intents, Write.EXPIRE, [(queue, addresses)]
+            )
         except Damaged:
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]
         self.listener.expired(queue, addresses)
+        self.intents.end(opened)

@@ -22,6 +22,7 @@ from cqs.coherence.private_cache import fence_private
 from cqs.coherence.registry import Registry
 from cqs.event_listener import ConsumerListener, EventListener
 from cqs.ids import Addresses
+from cqs.intent import IntentLog
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.moves.table import MoveTable
@@ -108,6 +109,8 @@ class Engine:
     ids, separated by spaces, if the batch may have duplicates."""
     consumers: ConsumerListener | None = None
     """Counts the calls of consumers for the journal, if that records them."""
+    intent_log: IntentLog | None = None
+    """Keeps an intent for each write that adds or ends messages. It is the journal, if there is one."""
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)
@@ -131,12 +134,14 @@ class Engine:
             waiters=self.waiters,
             wakeups=self.wakeups,
             listener=self.listener,
+            intent_log=self.intent_log,
             metrics=self.metrics,
             background=self.background,
             on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             is_leases_on=self.tuning.is_leases_on,
             read_pool_sequence=read_sequence,
             is_strict=self.tuning.is_strict,
+            is_local=self.tuning.is_local,
             window_size=self.tuning.window_size,
         )
         object.__setattr__(self, "coherence", coherence)

@@ -22,6 +22,7 @@ import msgspec
 from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.features import list_used
+from cqs.intent import Write
 from cqs.queue import Queue
 from cqs.service import delivery_update, pause_update
 from cqs.service.datacenters.change_log import write_logged
@@ -146,13 +147,18 @@ async def _drop(engine: Engine, queue: Queue) -> bool:
 
 @contextmanager
 def reporting_in_doubt(engine: Engine, queue: Queue) -> Iterator[None]:
-    """Surrounds a purge or deletion. If the outcome is unknown, also because a stopping server cancelled it,
-    that is reported to the listener."""
+    """Surrounds a purge or deletion, and its event, with an intent. Any error may come after the write, so the intent
+    is then settled. If the outcome is unknown, also because a stopping server cancelled it, the listener is told."""
+    intents = engine.coherence.intents
+    opened = intents.begin(Write.PURGE, [(queue, ())])
     try:
         yield
-    except (OutcomeUnknown, asyncio.CancelledError):
-        engine.listener.queue_doubtful(queue)
+    except BaseException as error:
+        intents.doubt(opened)
+        if isinstance(error, OutcomeUnknown | asyncio.CancelledError):
+            engine.listener.queue_doubtful(queue)
         raise
+    intents.end(opened)
 
 
 async def _save(engine: Engine, queue: Queue) -> bool:

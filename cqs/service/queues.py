@@ -152,7 +152,7 @@ async def delete(engine: Engine, queue: Queue) -> None:
             with after_a_write(f"{queue.name} was deleted, but other nodes may not know of it yet."):
                 if await _must_deletion_wait(engine, queue):
                     await engine.coherence.registry_sync.retire_earlier(queue, is_gone=True)
-    engine.listener.queue_deleted(queue)
+        engine.listener.queue_deleted(queue)
     if not was_there:
         raise QueueDoesNotExist
 
@@ -177,7 +177,7 @@ async def purge(engine: Engine, queue: Queue) -> None:
         engine.waiters.wake_all(after.uid)
         with after_a_write(f"{queue.name} was purged, but other nodes may not know of it yet."):
             await engine.coherence.registry_sync.retire_earlier(after)
-    engine.listener.purged(after)
+        engine.listener.purged(after)
 
 
 def page(engine: Engine, account: str, prefix: str, token: str, limit: int | None) -> tuple[list[Queue], str]:

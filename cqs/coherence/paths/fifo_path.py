@@ -6,7 +6,6 @@ writes a mark to the store, which stops the queue's deliveries on all nodes unti
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
@@ -26,6 +25,7 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.originals import Originals
 from cqs.errors import OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
+from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -102,8 +102,7 @@ class FifoPath:
                 repeats.append((queue, [claim.address for claim in own if not claim.is_new]))
         if appends:
             epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in appends]
-            await self._append_claimed(appends)
-            await self.write_path.publish(appends, epochs)
+            await self.write_path.publish(appends, epochs, await self._append_claimed(appends))
         for queue, duplicates in repeats:
             with after_a_write(STORED) if appends else nullcontext():
                 await self.originals.complete(queue, duplicates)
@@ -142,24 +141,19 @@ class FifoPath:
                 f"This node can't reach the cache of {queue.name}. Send again, if possible through another node."
             )
 
-    async def _append_claimed(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+    async def _append_claimed(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> Sequence[Intent]:
         """Appends, or releases the claims, so that no retry is answered with a message that does not exist. A message
         that may exist in only one data centre keeps its claim: the retry stores it again (`Originals.complete`). If
-        this node was suspended before it claimed, the home may have moved, and granted the same claims to a retry."""
+        this node was suspended before it claimed, the home may have moved, and granted the same claims to a retry.
+        Returns the intents that `WritePath.publish` is to end."""
         try:
             if len(parts) == 1:
                 await self.cross_dc.check_fifo_sender(parts[0][0])
-                await self.store.append(*parts[0])
-            else:
-                await cast(LocalStore, self.store).append_all(parts)
+            return await self.write_path.append_to_store(parts)
         except (StoreUnavailable, ServiceUnavailable):
             await self._release(parts)
             raise
-        except (OutcomeUnknown, asyncio.CancelledError) as error:
-            for queue, messages in parts:
-                self.write_path.record_in_doubt(queue, [message.address for message in messages])
-            if isinstance(error, asyncio.CancelledError):
-                raise
+        except OutcomeUnknown:
             for queue, messages in parts:
                 stored = await self.entries.filter_intact(queue, [message.address for message in messages])
                 if len(await self.scans.filter_confirmed(queue, stored)) < len(messages):
@@ -167,6 +161,7 @@ class FifoPath:
                     raise
             if not self.store.reads_confirm:
                 raise
+            return ()
 
     async def _release(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         for queue, messages in parts:

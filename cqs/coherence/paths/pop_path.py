@@ -42,12 +42,14 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deletion import delete_from_store
+from cqs.coherence.intents import Intents
 from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore
 from cqs.coherence.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.event_listener import EventListener
+from cqs.intent import Intent, Write
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
@@ -69,6 +71,7 @@ class PopPath:
     cache: QueueCache
     cluster: Cluster
     listener: EventListener
+    intents: Intents
     read_path: ReadPath
     suspect: SuspectCache
     releases: Releases
@@ -107,6 +110,7 @@ class PopPath:
         taken = await self.suspect.drop_stale(queue, taken, "", began_s)
         if not taken:
             return taken
+        opened: Sequence[Intent] = ()
         try:
             taken = await self.read_path.hold_damaged(queue, await self._read_contents(queue, taken), "")
             found = [replace(one, is_pop=True) for one in taken if one.message is not None]
@@ -115,7 +119,9 @@ class PopPath:
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:
-                await delete_from_store(self.store, self.listener, [(queue, addresses)])
+                opened = await delete_from_store(
+                    self.store, self.listener, self.intents, Write.POP, [(queue, addresses)]
+                )
         except CqsError:
             await self.releases.release(queue, taken, "")
             raise
@@ -138,6 +144,7 @@ class PopPath:
                 )
             if found:
                 self.listener.deleted(queue, addresses, begun_ms)
+            self.intents.end(opened)
         return won
 
     async def _read_contents(self, queue: Queue, taken: Sequence[Received]) -> list[Received]:

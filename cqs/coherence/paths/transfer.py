@@ -39,13 +39,16 @@ from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
+from cqs.coherence.intents import Intents
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
+from cqs.coherence.missing import MissingMessages
 from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
 from cqs.event_listener import EventListener
+from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.routing import find_shard
@@ -66,6 +69,7 @@ class _Moved(NamedTuple):
     """The target queue as it was when the messages arrived."""
     epoch: ObservedEpoch
     arrived: list[Message]
+    opened: Sequence[Intent]
 
 
 @dataclass(eq=False, kw_only=True)
@@ -78,6 +82,8 @@ class Transfer:
     cache: QueueCache
     waiters: Waiters
     listener: EventListener
+    intents: Intents
+    missing: MissingMessages
     activity: Activity
     registry_sync: RegistrySync
     entries: Entries
@@ -136,6 +142,7 @@ class Transfer:
             if source.settings.is_fifo:
                 vanished = [address for address in vanished if (source.storage_id, address) not in self.store.damage]
             if vanished:
+                self.missing.report(source, vanished)
                 await self.cache.remove(shard_of(source), vanished)
         return [known[one.address] for one in received if one.address in known]
 
@@ -144,21 +151,31 @@ class Transfer:
         `source` stands for their shard; the target's shards, and sequence numbers if it is FIFO, are chosen here.
         Raises QueueDoesNotExist or TargetGone if the target was deleted or purged; what is still in the source stays
         there."""
+        moves = await self._exclude_missing(source, moves)
         target, producer = await self.registry_sync.reread(target), str(source.shard_uid)
         numbers = [find_shard(target, producer, move.message.group) for move in moves]
         arrived = []
-        for shard, indexes in split_by_shard(target, numbers):
+        for shard, indexes in split_by_shard(target, numbers) if moves else ():
             arrived += await self._move_to_shard(source, shard, [moves[index] for index in indexes])
         return arrived
+
+    async def _exclude_missing(self, source: Queue, moves: Sequence[Move]) -> list[Move]:
+        addresses = [move.old_address for move in moves]
+        kept = set(await self.missing.exclude(source, addresses))
+        await self.updates.remove(source, [address for address in addresses if address not in kept])
+        return [move for move in moves if move.old_address in kept]
 
     async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         if target.settings.is_fifo:
             moves = await self._assign_sequences(target, moves)
-        target, epoch, arrived = await self._move_until_known(source, target, moves)
+        target, epoch, arrived, opened = await self._move_until_known(source, target, moves)
         new = {message.address for message in arrived}
         self.listener.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
         if missing := [move.old_address for move in moves if move.message.address not in new]:
             self.listener.doubtful(source, missing)  # Deleted before the move, or in the target right after it.
+            self.intents.doubt(opened)
+        else:
+            self.intents.end(opened)
         entries = self.entries.build_new(target, arrived)
         await self.updates.remove(source, [move.old_address for move in moves])
         await self.updates.put(target, entries, epoch)
@@ -246,7 +263,12 @@ class Transfer:
         await self.activity.mark(target)
         await self.idle.activate(target)
         epoch = self.epochs.observe(shard_of(target))
-        return _Moved(target, epoch, await self.store.move(source, target, moves))
+        opened = self.intents.begin_move(source, target, moves)
+        try:
+            return _Moved(target, epoch, await self.store.move(source, target, moves), opened)
+        except BaseException as error:
+            self.intents.fail(opened, error)
+            raise
 
     async def _move_again(self, source: Queue, target: Queue, moves: Sequence[Move]) -> _Moved | None:
         """Repeats a move, to the target as it is now. Returns None if the target was deleted."""

@@ -28,6 +28,7 @@ from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
 from cqs.coherence.idle import IdleQueues
+from cqs.coherence.intents import Intents
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
@@ -35,6 +36,7 @@ from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
+from cqs.intent import Intent, Write
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -55,6 +57,7 @@ class WritePath:
     store: Store
     cluster: Cluster
     listener: EventListener
+    intents: Intents
     addresses: Addresses
     activity: Activity
     registry_sync: RegistrySync
@@ -92,13 +95,21 @@ class WritePath:
             if not self.is_active(queue):
                 await self.activate(queue)
         epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in parts]
+        await self.publish(parts, epochs, await self.append_to_store(parts))
+
+    async def append_to_store(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> Sequence[Intent]:
+        """Stores the messages, and returns their open intents for `publish`. If the outcome is unknown, the cache is
+        repaired from the store later."""
+        opened = self.intents.begin_append(parts)
         try:
             await (self.store.append(*parts[0]) if len(parts) == 1 else cast(LocalStore, self.store).append_all(parts))
-        except (OutcomeUnknown, asyncio.CancelledError):
-            for queue, messages in parts:
-                self.record_in_doubt(queue, [message.address for message in messages])
+        except BaseException as error:
+            self.intents.fail(opened, error)
+            if isinstance(error, OutcomeUnknown | asyncio.CancelledError):
+                for queue, messages in parts:
+                    self._record_in_doubt(queue, [message.address for message in messages])
             raise
-        await self.publish(parts, epochs)
+        return opened
 
     async def activate(self, queue: Queue) -> None:
         """Marks the queue as active, and gives it a shard if it is idle. A node with peers does so before each append,
@@ -106,18 +117,23 @@ class WritePath:
         await self.activity.mark(queue)
         await self.idle.activate(queue)
 
-    def record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Records that an append's outcome is unknown, so that the cache is repaired from the store later."""
+    def _record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
         self.idle.mark_written(shard_of(queue))
         self.dirty.add(shard_of(queue), addresses)
         self.listener.doubtful(queue, addresses)
 
-    async def publish(self, parts: Sequence[tuple[Queue, Sequence[Message]]], epochs: Sequence[ObservedEpoch]) -> None:
+    async def publish(
+        self,
+        parts: Sequence[tuple[Queue, Sequence[Message]]],
+        epochs: Sequence[ObservedEpoch],
+        opened: Sequence[Intent],
+    ) -> None:
         """Makes appended messages receivable. Nobody would ever read them if another node has purged or deleted the
         queue, so it is read again unless this node's view rules that out (`cqs.coherence.registry_sync`). A shard that
         is not ready has it read too, since a node of an older version drops the shard in place of waiting."""
         for queue, messages in parts:
             self.listener.sent(queue, messages)
+        self.intents.end(opened)
         for (queue, messages), epoch in zip(parts, epochs, strict=True):
             put = self._put_together if queue.settings.is_fifo and not self.cluster.is_standalone else self.updates.put
             is_ready = await put(queue, self.entries.build_new(queue, messages), epoch)
@@ -161,14 +177,26 @@ class WritePath:
                                           generation 4: deletes m there            acknowledged, and m is redelivered
         """
         begun_ms = self.clock.now_ms()
-        await delete_from_store(self.store, self.listener, parts)
+        opened = await delete_from_store(self.store, self.listener, self.intents, Write.DELETE, parts)
         results: list[Queue | CqsError] = []
-        for queue, addresses in parts:
-            try:
-                results.append(await self._finish_delete(queue, addresses, begun_ms if queue.settings.is_fifo else 0))
-            except CqsError as error:
-                results.append(error)
+        try:
+            for queue, addresses in parts:
+                try:
+                    results.append(await self._finish_delete(queue, addresses, begun_ms))
+                except CqsError as error:
+                    results.append(error)
+        finally:
+            if opened:
+                self._close_deletes(opened, results)
         return results
+
+    def _close_deletes(self, opened: Sequence[Intent], results: Sequence[Queue | CqsError]) -> None:
+        """Ends the intents if all deletes were reported. One that met a purge, an error or a stop may not have been."""
+        finished = [current.storage_id for current in results if isinstance(current, Queue)]
+        if finished == [intent.queue.storage_id for intent in opened]:
+            self.intents.end(opened)
+        else:
+            self.intents.doubt(opened)
 
     async def _finish_delete(self, queue: Queue, addresses: Sequence[int], begun_ms: int) -> Queue:
         current = queue
@@ -183,7 +211,7 @@ class WritePath:
                 await self.registry_sync.finish_purge(queue)
         finally:
             if current.storage_id == queue.storage_id:
-                self.listener.deleted(queue, addresses, begun_ms)
+                self.listener.deleted(queue, addresses, begun_ms if queue.settings.is_fifo else 0)
         if removed is None:
             try:
                 await self.marks.publish(shard_of(queue))

@@ -33,6 +33,7 @@ from cqs.cluster.cluster import Cluster
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.windows import Windows
+from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.registry import Registry
@@ -59,6 +60,7 @@ class Repair:
     registry: Registry
     waiters: Waiters
     entries: Entries
+    missing: MissingMessages
     epochs: Epochs
     windows: Windows
     dirty: DirtySet
@@ -148,12 +150,12 @@ class Repair:
             await self.cache.drop(shard, keeps_pops=True)
             _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason="it differs from the store")
             return
-        await self.remove_gone(shard, gone, deleted)
+        self.missing.report(queue, await self.remove_gone(shard, gone, deleted))
 
-    async def remove_gone(self, shard: Shard, gone: Sequence[int], deleted: Container[int] = ()) -> None:
+    async def remove_gone(self, shard: Shard, gone: Sequence[int], deleted: Container[int] = ()) -> list[int]:
         """Removes messages that the store lacks. A message in flight is left to the node that deleted it, unless that
-        node has failed to remove it (`deleted`): a pop delivers only what its own remove finds. Raises
-        CacheUnavailable.
+        node has failed to remove it (`deleted`): a pop delivers only what its own remove finds. Returns those that the
+        cache had and that are not `deleted`. Raises CacheUnavailable.
 
             a pop                        Redis              a repair, for the send of m       without the lookup
             ─────                        ─────              ───────────────────────────       ──────────────────
@@ -167,6 +169,7 @@ class Repair:
         held = {entry.address for entry in cached if entry and entry.state is State.IN_FLIGHT}
         if due := [address for address in gone if address not in held]:
             await self.cache.remove(shard, due)
+        return [entry.address for entry in cached if entry]
 
     async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
         """Puts the messages with their stored leases, and extends those that were extended in the store. Returns False
