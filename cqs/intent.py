@@ -49,6 +49,8 @@ class Intent(msgspec.Struct, frozen=True, gc=False, eq=False):
     target: Queue | None = None
     to_addresses: Sequence[int] = ()
     """For a move, the address of each message's copy in `target`. The copies have an intent of their own."""
+    message_ids: Sequence[str] = ()
+    """In the intent of those copies, their message ids, which may differ from their addresses."""
 
 
 class IntentLog(Protocol):

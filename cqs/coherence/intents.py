@@ -48,8 +48,8 @@ class Intents:
         if self._log is None:
             return ()
         old, new, now_ms = [one.old_address for one in moves], [one.message.address for one in moves], self._now_ms()
-        opened = [Intent(Write.MOVE, source, old, now_ms, target, new), Intent(Write.ADD, target, new, now_ms)]
-        self._log.begin(opened)
+        copies = Intent(Write.ADD, target, new, now_ms, message_ids=[one.message.message_id for one in moves])
+        self._log.begin(opened := [Intent(Write.MOVE, source, old, now_ms, target, new), copies])
         return opened
 
     def end(self, opened: Sequence[Intent]) -> None:

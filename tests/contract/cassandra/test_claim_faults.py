@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from contextlib import suppress
 from itertools import permutations
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock, patch
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 import pytest
@@ -157,7 +157,7 @@ def build_fifo_path(store: CassandraStore) -> FifoPath:
         cross_dc=SimpleNamespace(check_fifo_sender=AsyncMock()),
         entries=SimpleNamespace(filter_intact=store.filter_stored),
         scans=SimpleNamespace(filter_confirmed=store.takeovers.certain),
-        write_path=Mock(),
+        write_path=SimpleNamespace(append_to_store=lambda parts: store.append(*parts[0])),
     )
     return path
 
