@@ -22,16 +22,17 @@ from cqs import digests
 from cqs.cache.interface import Received
 from cqs.clock import SystemClock
 from cqs.ids import Addresses
-from cqs.journal import files
-from cqs.journal.buffer import Frame
-from cqs.journal.calls import unpack
+from cqs.intent import Intent, Write
+from cqs.journal import files, spool
 from cqs.journal.journal import Journal
 from cqs.journal.lines import Numberer
 from cqs.journal.options import JournalOptions
+from cqs.journal.records import LAYOUTS, decode_records
 from cqs.message import Message
 from cqs.queue import Queue
 
 _CLIENT = "AKIAIOSFODNN7EXAMPLE"
+_PIECE_BYTES = 1 << 17
 _EVENTS = 3
 """Events per message."""
 
@@ -61,6 +62,7 @@ class Steps:
 
     def __init__(self, count: int, batch: int, queues: int, runs: int) -> None:
         self._batch, self._runs = batch, runs
+        self.events = count * _EVENTS
         self._queues = [queue_of(uid) for uid in range(1, queues + 1)]
         self._clock, rng = SystemClock(), random.Random(1)
         addresses = Addresses(self._clock, rng)
@@ -72,17 +74,23 @@ class Steps:
         now_ms = self._clock.now_ms()
         return Message(address=address, body=body, sent_ms=now_ms, sender_id=_CLIENT, md5=digests.raw_of_body(body))
 
-    def tell(self) -> list[Frame]:
-        """Records all events, like the event loop. Returns the frames."""
-        journal, frames = Journal(JournalOptions(Path("unused"), "api-1"), self._clock), list[Frame]()
+    def tell(self) -> list[bytes]:
+        """Records all events and intents, like the event loop. Returns the records, in pieces."""
+        journal, pieces = Journal(JournalOptions(Path("unused"), "api-1"), self._clock), list[bytes]()
+        ring = journal.buffer.spool = spool.create_unnamed("0123456789abc")
         for at, queue in zip(range(0, len(self._messages), self._batch), cycle(self._queues), strict=False):
             to = at + self._batch
+            journal.begin(intents := [Intent(Write.ADD, queue, self._addresses[at:to], 1)])
             journal.sent(queue, self._messages[at:to])
+            journal.end(intents)
             journal.received(queue, self._received[at:to], is_from_store=False, receiver_id=_CLIENT)
+            journal.begin(intents := [Intent(Write.DELETE, queue, self._addresses[at:to], 1)])
             journal.deleted(queue, self._addresses[at:to])
-        while (frame := journal.buffer.take()) is not None:
-            frames.append(frame)
-        return frames
+            journal.end(intents)
+            if ring.head - ring.tail >= _PIECE_BYTES or to >= len(self._messages):
+                pieces.append(ring.read(ring.tail, ring.head))
+                ring.tail = ring.head
+        return pieces
 
     def least_us(self, step: Callable[[], object]) -> float:
         """Returns the minimum CPU per event over the runs."""
@@ -91,22 +99,23 @@ class Steps:
             start = time.process_time_ns()
             step()
             costs.append(time.process_time_ns() - start)
-        return min(costs) / len(self._messages) / _EVENTS / 1_000
+        return min(costs) / self.events / 1_000
 
 
-def blocks_of(frames: list[Frame]) -> Iterator[bytes]:
+def blocks_of(pieces: list[bytes]) -> Iterator[bytes]:
     """Builds blocks like the recorder."""
     numberer = Numberer("api-1", "0123456789abc")
-    return (numberer.encode(unpack(frame.data)[1]).block for frame in frames)
+    for piece in pieces:
+        yield numberer.encode(record for record, _ in decode_records(piece) if record[0] in LAYOUTS).block
 
 
 def costs_of(steps: Steps) -> str:
     """Measures and returns a line of the table."""
-    frames = steps.tell()
-    block = b"".join(blocks_of(frames))
-    events = sum(frame.lines for frame in frames)
+    pieces = steps.tell()
+    block = b"".join(blocks_of(pieces))
+    events = steps.events
     told_us = steps.least_us(steps.tell)
-    made_us = steps.least_us(lambda: deque(blocks_of(frames), 0))
+    made_us = steps.least_us(lambda: deque(blocks_of(pieces), 0))
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, files.build_name("api-1", "0123456789abc", 0, 1))
 
@@ -117,7 +126,7 @@ def costs_of(steps: Steps) -> str:
 
         finished_us = steps.least_us(finish)
         packed_bytes = path.with_suffix(".gz").stat().st_size
-    told_bytes = sum(len(frame.data) for frame in frames)
+    told_bytes = sum(len(piece) for piece in pieces)
     return (
         f"us an event: told {told_us:.2f}, made into text {made_us:.2f}, written and compressed {finished_us:.2f};   "
         f"bytes: told {told_bytes / events:.0f}, text {len(block) / events:.0f}, packed {packed_bytes / events:.0f}"

@@ -136,6 +136,9 @@ class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=Tr
     is_last: bool = False
     """closed: the incarnation ended in order, and no file follows. Without this, the loss of the last file would go
     unnoticed."""
+    is_recovered: bool = False
+    """closed: the server was killed, all of its events and open intents are written, and no file follows. It stands in
+    place of `is_last`, so that a reader which knows no intents still allows for the kill."""
     predecessor: str = ""
     """opened, first file of an incarnation: the same node's most recent incarnation in the folder."""
     counts: dict[str, int] = {}

@@ -27,7 +27,7 @@ from cqs.limits import VISIBILITY_S_MAX
 
 CACHE_LOST, CACHE_MOVED, RESTART, TAKEOVER = "cache_lost", "cache_moved", "restart", "takeover"
 AWAY, HOME_MOVED, PARTITION = "away", "home_moved", "partition"
-STORE_OUTAGE, PAUSE, CLOCK_JUMP = "store_outage", "pause", "clock_jump"
+STORE_OUTAGE, PAUSE, CLOCK_JUMP, CRASH = "store_outage", "pause", "clock_jump", "crash"
 _PHRASES = {
     CACHE_LOST: "the loss of {}",
     CACHE_MOVED: "the move of queues to or from {}",
@@ -37,6 +37,7 @@ _PHRASES = {
     HOME_MOVED: "the takeover by data centre {}",
     PARTITION: "the loss of contact between the data centres",
     STORE_OUTAGE: "an outage of the store",
+    CRASH: "the crash of {}",
     PAUSE: "a pause of {}",
     CLOCK_JUMP: "a jump of the clock of {}",
 }
@@ -99,6 +100,8 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     def allows(self, delivery: Redelivery, skew_ms: int = 0) -> bool:
         """Returns whether the guarantees name this fault for such a delivery, on its queue and at its time."""
+        if self.kind == CRASH:
+            return self._may_be_released(delivery, WRITE_MS + skew_ms)
         if delivery.at_ms + skew_ms < self.from_ms or not self._concerns(delivery):
             return False
         if self.kind in _OF_HOMES and self._may_be_unreplicated(delivery, skew_ms):
@@ -118,6 +121,11 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         uid = derive_uid(delivery.uid, delivery.shard)
         at = bisect_left(self.shards, uid)
         return self.shards[at : at + 1] == (uid,)
+
+    def _may_be_released(self, delivery: Redelivery, margin_ms: int) -> bool:
+        """Returns whether the lease was held at the crash. The server may have shortened it without a record."""
+        is_across = delivery.previous_ms - margin_ms <= self.until_ms and self.from_ms <= delivery.at_ms + margin_ms
+        return is_across and delivery.previous_event in _LEASE_EVENTS
 
     def _may_be_unstored(self, delivery: Redelivery, skew_ms: int) -> bool:
         """Returns whether the store may have lacked the lease that this delivery ignored. Only a standard receive from

@@ -1,7 +1,7 @@
 """Names, lists, compresses and prunes the files in the journal's directory. The process that writes them uses this, and
 so does `cqs journal` beside a running server.
 
-A name has the node, the start and the id of the incarnation (one run of the writing process), and the file's number.
+A name has the node, the start and the id of the incarnation (one start of a server), and the file's number.
 
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.open     being written, locked (flock) by its writer
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.gz       finished
@@ -9,8 +9,8 @@ A name has the node, the start and the id of the incarnation (one run of the wri
     .….jsonl.gz.uploaded                                      empty: that file is in the archive
 
 A file becomes `.gz` in one rename, after fsync. An unlocked `.open` file was left by a process that died or by a full
-disk: it is finished as it is, without a closing line, from which readers see the gap. If it is empty, it is deleted:
-its writer died, or is about to lock it and will create it again.
+disk. Unless a spool remains to complete it, it is finished as it is, without a closing line, from which readers see the
+gap. If it is empty, it is deleted: its writer died, or is about to lock it and will create it again.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
+from cqs.journal import spool
 from cqs.util import system
 from cqs.util.files import lock, sync
 
@@ -113,9 +114,18 @@ def find_predecessor(folder: Path, node: str, incarnation: str) -> str:
     return others[-1].incarnation if others else ""
 
 
-def finish_leftovers(folder: Path) -> int:
-    """Finishes every `.open` file that no process has locked; returns how many. Raises OSError."""
-    return sum(_finish(file.path) for file in find_files(folder) if not file.is_finished)
+def list_incarnations(folder: Path) -> set[str]:
+    """Returns the incarnations that have files in the directory. Raises OSError."""
+    names = os.listdir(folder) if folder.is_dir() else []
+    return {match["incarnation"] for match in map(_NAME.fullmatch, names) if match}
+
+
+def finish_leftovers(folder: Path, own_spool: str = "") -> int:
+    """Finishes every `.open` file that no process has locked; returns how many. The files of a spool are left to the
+    recorder that holds it. Raises OSError."""
+    found = [file for file in find_files(folder) if not file.is_finished]
+    spooled = spool.list_names() - {own_spool}
+    return sum(_finish(file.path) for file in found if file.incarnation not in spooled)
 
 
 def prune(folder: Path, bytes_max: int, *, counts_uploaded: bool = False) -> tuple[int, int]:

@@ -1,6 +1,6 @@
 """Records what happens to each message in the journal, which audits and replays read.
 
-`Journal` is an event listener that only puts events into a buffer. The recorder writes them to files. It is a process
+`Journal` is an event listener that only puts events into the spool. The recorder writes them to files. It is a process
 of its own, because a thread would take the GIL from the event loop.
 
 Sampling selects messages by a hash of their address (their id in the store): of each message either every event is
@@ -11,6 +11,8 @@ copy that it made, or by its own id if it made none.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import compress
+from typing import Any
 from zlib import crc32
 
 from msgspec.json import encode
@@ -21,11 +23,22 @@ from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName
 from cqs.faults import Fault, encode_faults
-from cqs.journal.buffer import Alive, Buffer, measure_attributes
+from cqs.intent import Found, Intent, Write
+from cqs.journal.buffer import Buffer
 from cqs.journal.consumers import ConsumerCounter
 from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
+from cqs.journal.records import BEGIN, END, LINES_MAX, PlainIntent, split, to_doubtful
+from cqs.journal.values import (
+    flatten_intent,
+    flatten_moves,
+    flatten_receives,
+    flatten_sends,
+    measure_attributes,
+    restore_intent,
+    to_place,
+)
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
@@ -38,11 +51,12 @@ BEAT_MS = 10_000
 """The interval of the heartbeat, a line which says that everything reported before is written
 (`spark_jobs.checks.window`)."""
 _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_ms=0)
+_PLAIN_NAMES = {event: event.value for event in EventName}
 
 
 class Journal:
-    """Records what happens to each message, for audits and replays. It is a `cqs.events.EventListener` that buffers
-    events for the recorder's process, and belongs to the event loop's thread."""
+    """Records what happens to each message, for audits and replays. It is an `EventListener` and an `IntentLog`, and
+    belongs to the event loop's thread."""
 
     def __init__(self, rules: JournalOptions, clock: Clock) -> None:
         self._now_ms = clock.now_ms
@@ -53,6 +67,7 @@ class Journal:
         self._sample_every = rules.sample_every
         self.file_age_ms = rules.file_age_ms
         self._arrivals: dict[int, int] = {}
+        self._sent_to: set[int] = set()
         self._used: dict[int, Queue] = {}
         self.on_beat: Callable[[list[Queue]], None] = lambda _: None
         """The callback before each heartbeat and at the end. It gets the queues that have got messages since its last
@@ -63,11 +78,10 @@ class Journal:
         self._empty_since_ms = 0
         self.consumers = ConsumerCounter(clock) if rules.sample_every == 1 else None
         self._consumers_since_ms = 0
-        self.buffer = Buffer(rules.buffer_bytes_max, clock)
-        batches = self.buffer.batches
-        self._sent, self._deleted = batches[EventName.SENT], batches[EventName.DELETED]
-        self._received, self._from_store = batches[EventName.RECEIVED], batches[EventName.FROM_STORE]
-        self._published = batches[EventName.PUBLISHED]
+        self._has_digests = rules.has_digests
+        self.buffer = Buffer(rules.buffer_bytes_max)
+        self._open: dict[int, tuple[int | str, Sequence[Intent]]] = {}
+        """The open intents of each write and their key in the spool, by the id of their sequence."""
         self._last_beat_ms = clock.now_ms()
         self.recorder = RecorderProcess(rules, self.buffer, self.beat)
 
@@ -96,28 +110,75 @@ class Journal:
         self.flush_empty_receives()
         await self.recorder.close()
 
+    def _put(self, event: EventName, queue: Queue, values: list[Any], common: object = "") -> None:
+        """Records one call's events at the present time. `values` follow `cqs.journal.records.LAYOUTS`."""
+        record = _PLAIN_NAMES[event], self._now_ms(), to_place(queue), common, values
+        if len(values) > LINES_MAX:
+            for part in split(record):
+                self.buffer.put(part)
+        elif values:
+            self.buffer.put(record)
+
+    def _put_fields(self, event: EventName, queue: Queue = _NO_QUEUE, **fields: object) -> None:
+        self._put(event, queue, [fields])
+
+    def begin(self, intents: Sequence[Intent]) -> None:
+        key, flatten = id(intents), flatten_intent if self._sample_every == 1 else self._sample_intent
+        if self.buffer.put((BEGIN, 0, None, key, [*map(flatten, intents)])):
+            self._open[key] = key, intents
+
+    def end(self, intents: Sequence[Intent]) -> None:
+        if opened := self._open.pop(id(intents), None):
+            self.buffer.put((END, 0, None, opened[0], ()))
+
+    def record_intent(self, intent: Intent, found: Found) -> None:
+        if intent.write is Write.ADD:
+            self._note_arrival(intent.queue, min(intent.addresses, default=ids.END))
+        for record in to_doubtful(self._sample_intent(intent), found.value, self._now_ms()):
+            self.buffer.put(record)
+
+    def record_missing(self, queue: Queue, addresses: Sequence[int]) -> None:
+        chosen = self.sample(addresses)
+        for at in range(0, len(chosen), LINES_MAX):
+            self._put_fields(EventName.ALIVE, queue, missing=ids.joined_texts(chosen[at : at + LINES_MAX], " "))
+
+    def take_orphans(self) -> list[Sequence[Intent]]:
+        orphans, self.recorder.orphans = self.recorder.orphans, {}
+        known = {key for key, _ in self._open.values()}  # A restarted recorder reports them again.
+        taken = {key: [*map(restore_intent, plain)] for key, plain in orphans.items() if key not in known}
+        self._open |= {id(intents): (key, intents) for key, intents in taken.items()}
+        return list(taken.values())
+
+    def _sample_intent(self, intent: Intent) -> PlainIntent:
+        columns = {name: [*getattr(intent, name)] for name in ("addresses", "to_addresses", "message_ids")}
+        copies = columns["to_addresses"] or columns["addresses"]
+        is_kept = [bool(self.sample(pair)) for pair in zip(columns["addresses"], copies, strict=False)]
+        return flatten_intent(replace(intent, **{name: [*compress(one, is_kept)] for name, one in columns.items()}))
+
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         if messages:
+            self._used[queue.uid] = queue
             self._note_arrival(queue, messages[0].address)  # The addresses of a call ascend.
         if self._sample_every > 1:
             messages = [message for message in messages if self._is_chosen(message.address)]
         if messages:
-            self._sent.add(queue, messages, (messages[0].sender_id, messages[0].sent_ms))
+            values = flatten_sends(queue, messages, self._has_digests)
+            self._put(EventName.SENT, queue, values, (messages[0].sender_id, messages[0].sent_ms))
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.DEDUPLICATED, queue, self.sample(addresses))
+        self._put(EventName.DEDUPLICATED, queue, [*self.sample(addresses)])
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._note_arrival(queue, min(addresses, default=ids.END))
-        self.buffer.put(EventName.DOUBTFUL, queue, self.sample(addresses))
+        self._put(EventName.DOUBTFUL, queue, [{"address": address} for address in self.sample(addresses)])
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
         if self._sample_every > 1:
             received = self._sampled(received)
-        if received:
-            (self._from_store if is_from_store else self._received).add(queue, received, receiver_id)
+        event = EventName.FROM_STORE if is_from_store else EventName.RECEIVED
+        self._put(event, queue, flatten_receives(queue, received, self._has_digests), receiver_id)
 
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
@@ -129,38 +190,39 @@ class Journal:
         self._empty_receives[queue.uid] = (queue, count + 1, now_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        self.buffer.put(EventName.GIVEN_BACK, queue, self._sampled(received))
+        self._put(EventName.GIVEN_BACK, queue, flatten_receives(queue, self._sampled(received), has_digests=False))
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         if self._sample_every > 1:
             addresses = self.sample(addresses)
-        if addresses:
-            self._deleted.add(queue, addresses, begun_ms)
+        self._put(EventName.DELETED, queue, [*addresses], begun_ms)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         if self._is_chosen(receipt.address):
             fields = (receipt.address, receipt.receive_number, receipt.received_ms, until_ms)
-            self.buffer.put(EventName.HIDDEN, queue, [fields])
+            self._put(EventName.HIDDEN, queue, [*fields])
 
     def revealed(self, queue: Queue, count: int) -> None:
-        self.buffer.put(EventName.REVEALED, queue, [count])
+        self._put_fields(EventName.REVEALED, queue, count=count)
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.EXPIRED, queue, self.sample(addresses))
+        self._put(EventName.EXPIRED, queue, [*self.sample(addresses)])
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self._used[target.uid] = target
         self._note_arrival(target, min((new.address for _, new in messages), default=ids.END))
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
-        self.buffer.put(EventName.MOVED, source, chosen, (target.name, target.uid, target.generation, target.shard))
+        values = flatten_moves(source, chosen, self._has_digests)
+        self._put(EventName.MOVED, source, values, (target.name, target.uid, target.generation, target.shard))
 
     def purged(self, queue: Queue) -> None:
-        self.buffer.put(EventName.PURGED, queue, [None])
+        self._put_fields(EventName.PURGED, queue)
 
     def queue_deleted(self, queue: Queue) -> None:
-        self.buffer.put(EventName.QUEUE_DELETED, queue, [None])
+        self._put_fields(EventName.QUEUE_DELETED, queue)
 
     def queue_doubtful(self, queue: Queue) -> None:
-        self.buffer.put(EventName.QUEUE_DOUBTFUL, queue, [None])
+        self._put_fields(EventName.QUEUE_DOUBTFUL, queue)
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         arn, nowhere = topic.arn, replace(_NO_QUEUE, account=topic.account)
@@ -187,11 +249,11 @@ class Journal:
     def _add_published(self, queue: Queue, message_id: str, fields: tuple[object, ...]) -> None:
         address = ids.parse(message_id) or 0
         if self._is_chosen(address):
-            self._published.add(queue, [(address, *fields)], "")
+            self._put(EventName.PUBLISHED, queue, [address, *fields])
 
     def oldest(self, queue: Queue, oldest_ms: int) -> None:
         """Records that the store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
-        self.buffer.put(EventName.ALIVE, queue, [Alive(oldest_ms)])
+        self._put_fields(EventName.ALIVE, queue, oldest_ms=oldest_ms)
 
     def oldest_of_all(self, oldest_ms: int) -> None:
         """Records that the store holds no message of any queue from before that time."""
@@ -199,11 +261,11 @@ class Journal:
 
     def record_census(self, shard: Queue, text: str) -> None:
         """Records what the store holds of this shard (`cqs.census`)."""
-        self.buffer.put(EventName.ALIVE, shard, [Alive(census=text)])
+        self._put_fields(EventName.ALIVE, shard, census=text)
 
     def record_counted(self, counted_ms: int) -> None:
         """Records until when all queues have been counted (`cqs.events.Line.counted_ms`)."""
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(counted_ms=counted_ms)])
+        self._put_fields(EventName.ALIVE, counted_ms=counted_ms)
 
     def record_runs(self, runs: Sequence[Run]) -> None:
         """Writes what the store's record says of these runs."""
@@ -214,29 +276,27 @@ class Journal:
         """Writes faults that this server has seen."""
         if faults:
             self.flush_empty_receives()
-            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(faults=encode_faults(faults))])
+            self._put_fields(EventName.ALIVE, faults=encode_faults(faults))
 
     def _put_alive(self, runs: str = "") -> None:
         self.flush_empty_receives()
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(0, self.run, runs)])
+        self._put_fields(EventName.ALIVE, run=self.run, runs=runs)
 
     def record_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
         """Records that `size` messages came in one call. Their sends can't show that, since concurrent calls are
         joined."""
         if self._sample_every == 1:
-            self.buffer.put(
-                EventName.ALIVE, _NO_QUEUE, [Alive(message_id=first_id, batch_size=size, batch_ids=all_ids)]
-            )
+            self._put_fields(EventName.ALIVE, message_id=first_id, batch_size=size, batch_ids=all_ids)
 
     def record_definition(self, definition: Definition) -> None:
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(definition=encode(definition).decode())])
+        self._put_fields(EventName.ALIVE, definition=encode(definition).decode())
 
     def record_calls(self, counts: Sequence[CallCounts]) -> None:
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(calls=encode(counts).decode())])
+        self._put_fields(EventName.ALIVE, calls=encode(counts).decode())
 
     def _record_consumers(self) -> None:
         self._consumers_since_ms, calls = self._now_ms(), self.consumers.take() if self.consumers else ()
-        self.buffer.put(EventName.ALIVE, _NO_QUEUE, [Alive(consumers=encode(one).decode()) for one in calls])
+        self._put(EventName.ALIVE, _NO_QUEUE, [{"consumers": encode(one).decode()} for one in calls])
 
     def _record_workload(self) -> None:
         self._record_consumers()
@@ -248,14 +308,21 @@ class Journal:
         arrivals, self._arrivals = self._arrivals, {}
         return arrivals
 
+    def take_sent_to(self) -> set[int]:
+        """Returns the uids of the queues that may have got messages since the last call."""
+        sent_to, self._sent_to = self._sent_to, set()
+        return sent_to
+
     def _note_arrival(self, queue: Queue, address: int) -> None:
-        self._used[queue.uid] = queue
+        self._sent_to.add(queue.uid)
         if address < self._arrivals.get(queue.uid, ids.END):
             self._arrivals[queue.uid] = address
 
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""
         now_ms = self._now_ms()
+        if self.buffer.spool:
+            self.buffer.spool.alive_ms = now_ms
         if not 0 <= now_ms - self._consumers_since_ms < NOTHING_MS:
             self._record_consumers()
         if not 0 <= now_ms - self._last_beat_ms < BEAT_MS:
@@ -266,7 +333,7 @@ class Journal:
     def flush_empty_receives(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""
         for queue, count, last_ms in self._empty_receives.values():
-            self.buffer.put(EventName.RECEIVED_NOTHING, queue, [(count, last_ms)])
+            self._put_fields(EventName.RECEIVED_NOTHING, queue, count=count, received_ms=last_ms)
         self._empty_receives.clear()
 
     def sample(self, addresses: Sequence[int]) -> Sequence[int]:

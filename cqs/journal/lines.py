@@ -7,11 +7,10 @@ that a gap in the numbers means lost events.
     {"v":2,"node":"api-1","incarnation":"…","event":"received","number":[17,18],"at_ms":[…],"queue":["orders"],…
     └──────────── head ───────────────────────────────────────┘└───── columns ──────────
 
-Numbers follow the order in which calls were reported, whichever line an event is in. The lines of a frame are in the
+Numbers follow the order in which calls were reported, whichever line an event is in. Lines are in the
 order of their last events, so that a file's last line has its highest number.
 
-The server sends most columns already encoded (`cqs.journal.calls`). The recorder adds the raw fields, such as ids and
-digests, and the columns of calls. A call is one report of the server, whose events share a time and a queue.
+A call is one report of the server, whose events share a time and a queue. It is one record (`cqs.journal.records`).
 
 This module runs for every event of a busy server, on a core that the server may share: the frequent columns are written
 without making an object for each event.
@@ -22,7 +21,8 @@ from __future__ import annotations
 import operator
 from binascii import hexlify
 from codecs import utf_8_decode
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Any
@@ -30,15 +30,49 @@ from typing import Any
 import msgspec
 
 from cqs.events import COLUMNS, INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, VERSION, EventName, Line
-from cqs.ids import joined_texts
-from cqs.journal.calls import CALL, PLACE, Fields, Pack, Place, encode_members, shortened, to_columns
+from cqs.ids import joined_texts, text_of
+from cqs.journal.records import LAYOUTS, LINES_MAX, MORE, PLACE, Place, Record
 from cqs.util.crc import crc32
 
 _DIGEST_BYTES = 16
 _flat = chain.from_iterable
+_DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Line)}
+Fields = dict[str, Any]
+"""Columns: for each field's name, its values in several events."""
 Call = tuple[int, int, int, Place, Any]
 """One call: the number of its first event, its count of events, its time, its queue, and the value that its events
 share."""
+
+
+def to_columns(names: Iterable[str], rows: Iterable[Sequence[Any]]) -> Fields:
+    """Returns rows, at least one, as columns. Raises ValueError unless each has a value for each name."""
+    return dict(zip(names, zip(*rows, strict=True), strict=True))
+
+
+def shortened(columns: Fields) -> Fields:
+    """Leaves out columns that have only default values, and reduces those with equal values to one."""
+    found: Fields = {}
+    for name, values in columns.items():
+        first = values[0]
+        if first != values[-1] or values.count(first) < len(values):
+            found[name] = values
+        elif first != _DEFAULTS[name]:
+            found[name] = [first]
+    return found
+
+
+def encode_members(columns: Fields) -> bytes:
+    """Encodes columns as the members of a JSON object: `"name":[…],"name":[…]`; empty without columns. What is not
+    valid Unicode becomes question marks. Raises TypeError for a value that JSON does not have."""
+    try:
+        text = msgspec.json.encode(columns)
+    except UnicodeEncodeError:
+        text = msgspec.json.encode({name: list(map(_unicode_of, values)) for name, values in columns.items()})
+    return text[1:-1]
+
+
+def _unicode_of(value: Any) -> Any:
+    return value.encode(errors="replace").decode() if isinstance(value, str) else value
 
 
 def of_calls(event: str, calls: Sequence[Call]) -> Fields:
@@ -53,15 +87,23 @@ def of_calls(event: str, calls: Sequence[Call]) -> Fields:
     return {"number": numbers} | columns | each
 
 
-def of_raw(fields: Fields) -> Iterator[bytes]:
-    """Yields the raw fields as members of a JSON object."""
+def _encode_values(layout: Sequence[str], values: list[Any]) -> Iterator[bytes]:
+    """Yields the values of records as members of a JSON object."""
+    columns: Fields = {name: values[at :: len(layout)] for at, name in enumerate(layout)}
+    if any(more := columns.pop(MORE, ())):
+        for name in sorted(set().union(*filter(None, more))):
+            default = _DEFAULTS.get(name)
+            columns[name] = [one.get(name, default) if one else default for one in more]
     for name in ("address", "to_address"):
-        if name in fields:
-            yield b'"%b":["%b"]' % (name.encode(), joined_texts(fields[name], '","').encode())
-    if digests := fields.get("md5"):
+        if name in layout:
+            yield b'"%b":["%b"]' % (name.encode(), joined_texts(columns.pop(name), '","').encode())
+        elif name in columns:
+            columns[name] = ["" if one == "" else text_of(one) for one in columns[name]]
+    if digests := b"".join(columns.pop("md5", ())):
         yield b'"md5":["%b"]' % hexlify(digests, ",", _DIGEST_BYTES).replace(b",", b'","')
-    if any(attributes := fields.get("attributes", ())):
-        yield encode_members(shortened(_of_attributes([one or {} for one in attributes])))
+    if any(attributes := columns.pop("attributes", ())):
+        columns |= _of_attributes([one or {} for one in attributes])
+    yield encode_members(shortened(columns))
 
 
 def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fields:
@@ -113,34 +155,40 @@ class Encoded:
 
 
 class Numberer:
-    """Numbers the events of one incarnation, which is one run of a recorder, and encodes them as lines. `number` is the
-    last one assigned, and may be reset when a write failed."""
+    """Numbers the events of one incarnation, and encodes them as lines. `number` is the last one assigned, and may be
+    reset when a write failed."""
 
-    def __init__(self, node: str, incarnation: str, sample_every: int = 1, has_digests: bool = True) -> None:
-        self._has_digests = has_digests
+    def __init__(self, node: str, incarnation: str, sample_every: int = 1) -> None:
         self.node = node
         self.incarnation = incarnation
         self.sample_every = sample_every
         self.number = 0
         self._head = f'{{"v":{VERSION},"node":"{node}","incarnation":"{incarnation}","event":"'
 
-    def encode(self, pack: Pack) -> Encoded:
-        """Numbers the events, and encodes a line for each kind of event in the pack."""
-        queues, calls, groups = pack
-        by_kind: dict[str, list[Call]] = {event: [] for event in groups}
-        for event, size, at_ms, index, common in zip(*(calls[at::CALL] for at in range(CALL)), strict=True):
-            if event in by_kind:
-                by_kind[event].append((self.number + 1, size, at_ms, queues[index], common))
-                self.number += size
-        lines = []
-        for event in sorted(by_kind, key=lambda event: by_kind[event][-1]):
-            _, members, raw = groups[event]
-            if not self._has_digests:
-                raw = raw | {"md5": b""}
-            call_members = encode_members(of_calls(event, by_kind[event]))
-            pieces = (f'{self._head}{event}"'.encode(), call_members, *of_raw(raw), members)
+    def encode(self, records: Iterable[Record]) -> Encoded:
+        """Numbers the events, and encodes a line for about every LINES_MAX of each kind."""
+        lines, counts = [], Counter[str]()
+        for event, calls, values in sorted(self._group(records), key=lambda group: group[1][-1]):
+            head, layout = f'{self._head}{event}"'.encode(), LAYOUTS[event]
+            pieces = head, encode_members(of_calls(event, calls)), *_encode_values(layout, values)
             lines.append(b",".join(filter(None, pieces)) + b"}")
-        return _encoded(lines, {event: events for event, (events, _, _) in groups.items()})
+            counts[event] += len(values) // len(layout)
+        return _encoded(lines, counts)
+
+    def _group(self, records: Iterable[Record]) -> Iterator[tuple[str, list[Call], list[Any]]]:
+        """Numbers the events, and yields the kind, the calls and the values of each line."""
+        groups: dict[str, tuple[list[Call], list[Any]]] = defaultdict(lambda: ([], []))
+        for event, at_ms, place, common, own in records:
+            calls, values = groups[event]
+            width = len(LAYOUTS[event])
+            size = len(own) // width
+            calls.append((self.number + 1, size, at_ms, place, common))
+            values += own
+            self.number += size
+            if len(values) >= LINES_MAX * width:
+                yield event, *groups.pop(event)
+        for event, group in groups.items():
+            yield event, *group
 
     def one(self, event: EventName, at_ms: int, **fields: Any) -> Encoded:
         """Numbers and encodes a line about the journal itself."""

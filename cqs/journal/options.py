@@ -22,9 +22,6 @@ class JournalOptions:
     has_digests: bool = True
     """Whether the digests of bodies are recorded. It is off for encrypted messages, since a short body can be guessed
     from its digest."""
-    is_uploaded: bool = False
-    """Whether the files are uploaded to an archive. An audit then waits for them, so the recorder must not wait for an
-    idle core."""
 
     def packed(self) -> str:
         """Returns the options as text, for the recorder's command line."""

@@ -1,27 +1,26 @@
-"""Starts, feeds and restarts the recorder, the child process that writes the journal's files. A frame is an encoded
-batch of events, and an incarnation is one run of the recorder.
+"""Creates the spool, and starts, wakes and restarts the recorder, the child process that writes the journal's files.
 
-    event loop  Buffer ── frames ──►  recorder (cqs.journal.recording) ──► files
-                       ◄─ reports ──  how many lines are done, and lost
+event loop  ── how far the spool is filled ──►  recorder (cqs.journal.recording) ──► files
+            ◄─ how far it is written ─────────
 
-Whichever process dies, the gap is visible:
-
-    the server dies     the recorder writes what it has received, without a closing line, and ends
-    the recorder dies   unreported events count as missing, though some may be in its file, which stays without a
-                        closing line; a new recorder begins an incarnation, and writes how many are missing
+the server dies     the recorder writes the rest, closes the file and ends
+the recorder dies   a new one goes on from its checkpoint
+both die            another recorder of the folder closes the file (`cqs.journal.recovery`)
 """
 
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Callable
 
 import structlog
 
 from cqs.errors import CannotStart
+from cqs.journal import spool as spools
 from cqs.journal.buffer import Buffer
-from cqs.journal.calls import GOODBYE, unpack_report
 from cqs.journal.options import JournalOptions
+from cqs.journal.records import GOODBYE, Orphans, unpack_report
 from cqs.util.aio import with_timeout
 from cqs.util.child_process import Child
 
@@ -33,17 +32,17 @@ _log = structlog.get_logger("cqs.journal")
 
 
 class RecorderProcess:
-    """Keeps the recorder's process running, and sends it the buffer's contents every FLUSH_S, or when a frame is full.
-    Belongs to one event loop."""
+    """Keeps the recorder's process running, and tells it of new records every FLUSH_S. Belongs to one event loop."""
 
     def __init__(self, rules: JournalOptions, buffer: Buffer, on_tick: Callable[[], None]) -> None:
-        """`on_tick` is called every FLUSH_S, before the buffer's contents are sent."""
+        """`on_tick` is called every FLUSH_S, before the recorder is told."""
         self._rules = rules
         self._on_tick = on_tick
         self._buffer = buffer
         self._child: Child | None = None
-        self.unreported = 0
-        """The number of events that were sent to the recorder and not reported by it yet."""
+        self._announced = 0
+        self.orphans: Orphans = {}
+        """The orphans that the recorder has adopted, until they are taken from here."""
         self.trouble = ""
         """Why nothing can be written now, or "" if all is well."""
         self._started_s = 0.0
@@ -61,6 +60,8 @@ class RecorderProcess:
     async def open(self) -> None:
         """Starts the process, and returns when the first file has begun. Raises CannotStart."""
         self._loop = asyncio.get_running_loop()
+        self._buffer.spool = _create_spool()
+        self._on_tick()
         self._opening = self._loop.create_future()
         self._start()
         trouble = "its process can't be started" if self._child is None else await self._opening
@@ -68,13 +69,21 @@ class RecorderProcess:
         if trouble:
             await self.close()
             raise CannotStart(f"The journal can't be written to {self._rules.folder}: {trouble}.")
-        self._buffer.is_ready = self._flush
         self._tick()
 
     async def close(self) -> None:
         """Flushes the buffer, and returns when everything is written and the process has ended. Idempotent; never
         raises."""
-        self._buffer.is_ready = lambda: None
+        if (spool := self._buffer.spool) is None:
+            return
+        spool.is_stopped = True
+        await self._stop()
+        self._buffer.spool = None
+        if not spool.is_begun:
+            spools.delete(spool.name)
+        spool.close()
+
+    async def _stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -83,7 +92,6 @@ class RecorderProcess:
         if self._child is None:
             return
         self._ending = self._loop.create_future()
-        self._child.hurry()
         self._flush()
         try:
             await with_timeout(STOP_S_MAX, asyncio.shield(self._ending))
@@ -93,14 +101,17 @@ class RecorderProcess:
 
     def _start(self) -> None:
         """Tries to start the process."""
-        self._started_s = self._loop.time()
+        spool = self._buffer.spool
+        assert spool is not None
+        self._started_s, self._announced = self._loop.time(), 0
         try:
             self._child = Child(
                 "cqs.journal.recording",
-                [self._rules.packed()],
+                [self._rules.packed(), str(spool.fd), spool.name],
                 on_frame=self._on_report,
                 ended=self._on_exit,
                 drained=self._flush,
+                pass_fds=[spool.fd],
             )
         except OSError as error:
             self.trouble = f"its process can't be started ({error.strerror})"
@@ -114,23 +125,25 @@ class RecorderProcess:
         self._flush()
 
     def _flush(self) -> None:
-        """Sends as much as the socket takes: at most one frame waits outside the buffer, and so beyond its limit."""
-        child = self._child
-        if child is None or self._is_goodbye_said:
+        """Refills the spool and tells the recorder of it. At a stop, says goodbye once nothing waits."""
+        self._buffer.refill()
+        child, spool = self._child, self._buffer.spool
+        if child is None or spool is None or child.is_behind or self._is_goodbye_said:
             return
-        while not child.is_behind:
-            frame = self._buffer.take()
-            if frame is None:
-                break
-            self.unreported += frame.lines
-            child.send(frame.data)
-        if self._ending is not None and not child.is_behind:
+        if self._ending is not None and self._buffer.is_empty:
             self._is_goodbye_said = True
             child.send(GOODBYE)
+        elif spool.head != self._announced:
+            self._announced = spool.head
+            child.send(b"%d" % spool.head)
 
     def _on_report(self, data: bytes) -> None:
         report = unpack_report(data)
-        self.unreported -= report.lines
+        assert self._buffer.spool is not None
+        self._buffer.spool.tail = report.position
+        if not self._buffer.is_empty:
+            self._flush()
+        self.orphans |= report.orphans
         self._buffer.dropped += report.lost
         self.trouble = report.trouble
         for level, event, fields in report.notes:
@@ -140,11 +153,22 @@ class RecorderProcess:
 
     def _on_exit(self, code: int) -> None:
         self._child = None
-        missing, self.unreported = self.unreported, 0
-        self._buffer.miss(missing)
-        if missing or not self._is_goodbye_said:
-            _log.error("journal_recorder_died", exit_code=code, missing=missing)
+        if not self._is_goodbye_said:
+            _log.error("journal_recorder_died", exit_code=code, missing=0)
         if self._opening is not None and not self._opening.done():
             self._opening.set_result(f"its process ended with exit code {code}")
         if self._ending is not None:
             self._ending.set_result(None)
+
+
+def _create_spool() -> spools.Spool:
+    """Returns a new spool, if possible one that outlives its processes. Raises CannotStart."""
+    name = spools.draw_name(random.Random())
+    try:
+        return spools.create(name)
+    except OSError as error:
+        _log.warning("journal_shared_memory_unusable", folder=str(spools.FOLDER), reason=error.strerror)
+    try:
+        return spools.create_unnamed(name)
+    except OSError as error:
+        raise CannotStart(f"The journal gets no memory for its events: {error.strerror}.") from error

@@ -10,6 +10,7 @@ through for GIVE_UP_S, even in the middle of a call.
 
 from __future__ import annotations
 
+import os
 import signal
 import socket
 import sys
@@ -25,6 +26,7 @@ import msgspec
 from cqs.clock import Clock, SystemClock
 from cqs.journal import files
 from cqs.journal.archive import Archive, open_archive
+from cqs.journal.recovery import recover
 from cqs.util.files import lock
 from cqs.util.frames import framed
 
@@ -90,7 +92,7 @@ def _upload(path: Path, archive: Archive, clock: Clock) -> bool:
 def serve(link: socket.socket, folder: Path, archive: Archive, clock: Clock) -> None:
     """Uploads files as they are finished, and reports the backlog. Returns when the server has stopped and nothing
     waits."""
-    stopping = threading.Event()
+    stopping, server_pid = threading.Event(), os.getppid()
     threading.Thread(target=_wait_for_stop, args=(link, stopping), daemon=True).start()
     backlog = Backlog()
 
@@ -104,6 +106,7 @@ def serve(link: socket.socket, folder: Path, archive: Archive, clock: Clock) -> 
 
     while True:
         if is_last := stopping.is_set():
+            recover(folder, clock, server_pid)
             with suppress(OSError):  # A full disk must not hold back the finished files.
                 files.finish_leftovers(folder)
         try:
@@ -124,7 +127,7 @@ def _wait_for_stop(link: socket.socket, stopping: threading.Event) -> None:
     with suppress(ConnectionError):
         goodbye = link.recv(1_024)
     if not goodbye:
-        time.sleep(_LAST_POLL_S)  # The dead server's recorder is still writing what it has received.
+        time.sleep(_LAST_POLL_S)  # `recover` can't wait for a recorder whose spool has no name.
     signal.alarm(GIVE_UP_S)
     stopping.set()
 

@@ -1,4 +1,4 @@
-"""Writes the journal files of one incarnation, which is one run of the recorder's process, one file after the other.
+"""Writes the journal files of one incarnation, one file after the other.
 
 Methods raise OSError, and the writer stays usable. It cuts off the remains of a failed write, so that a line is
 complete or absent.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 from cqs.clock import Clock
 from cqs.events import EventName
@@ -84,9 +85,9 @@ class Writer:
         is_old = self._clock.now_ms() - self._opened_ms >= self._file_age_ms
         return self._fd >= 0 and (self._bytes >= self._file_bytes_max or (is_old and happened > 0))
 
-    def close(self, *, is_last: bool = False) -> None:
+    def close(self, *, is_last: bool = False, is_recovered: bool = False) -> None:
         """Ends the file with its closing line, if one is open. It is synced to the disk only once compressed: syncing
-        all of it before would delay the store's commits. `is_last` says that no other file follows."""
+        all of it before would delay the store's commits. The arguments are fields of that line."""
         if self._fd < 0:
             return
         mark = self._numberer.number
@@ -99,6 +100,7 @@ class Writer:
                     count=self._counts.total(),
                     checksum=self._checksum,
                     is_last=is_last,
+                    is_recovered=is_recovered,
                     counts=dict(self._counts),
                 )
             )
@@ -115,13 +117,54 @@ class Writer:
         self._fd = -1
         self._forget()
 
+    def describe(self) -> dict[str, Any]:
+        """Returns how far the files are written, in plain values."""
+        return {
+            "started_ms": self._started_ms,
+            "number": self._numberer.number,
+            "file": self._file,
+            "opened_ms": self._opened_ms,
+            "bytes": self._bytes,
+            "checksum": self._checksum,
+            "counts": dict(self._counts),
+        }
+
+    def restore(self, state: dict[str, Any]) -> None:
+        """Goes back to what `describe` of a dead writer returned, and removes what that has written since. Raises
+        OSError if a file that this concerns is finished, gone or too short."""
+        self._started_ms, self._numberer.number, self._file = state["started_ms"], state["number"], state["file"]
+        node, incarnation = self._numberer.node, self._numberer.incarnation
+        found = [file for file in files.find_files(self._folder) if file.incarnation == incarnation]
+        whole = self._file - 1 if state["bytes"] else self._file
+        if any(file.is_finished and file.file > whole for file in found):
+            raise OSError("Another process has finished the file.")
+        if state["bytes"]:
+            path = self._folder / files.build_name(node, incarnation, self._started_ms, self._file)
+            self._fd = _reopen(path, state["bytes"])
+            self._opened_ms, self._bytes, self._checksum = state["opened_ms"], state["bytes"], state["checksum"]
+            self._counts.update(state["counts"])
+        for file in found:
+            if file.file > self._file:
+                file.path.unlink()
+
     def _names_before(self) -> dict[str, str]:
         before = files.find_predecessor(self._folder, self._numberer.node, self._numberer.incarnation)
         return {"predecessor": before} if before else {}
 
     def _forget(self) -> None:
         self._bytes = self._checksum = self._opened_ms = 0
-        self._counts: Counter[str] = Counter()
+        self._counts = Counter[str]()
+
+
+def _reopen(path: Path, size: int) -> int:
+    """Locks a file, cuts it back to this size, and returns its descriptor."""
+    with open(os.open(path, os.O_WRONLY | os.O_APPEND), "ab") as file:
+        wait_for_lock(file.fileno())
+        found = os.fstat(file.fileno())
+        if not found.st_nlink or found.st_size < size:
+            raise OSError("The file is not as its writer left it.")
+        file.truncate(size)
+        return os.dup(file.fileno())
 
 
 def _created(path: Path) -> int:

@@ -45,7 +45,7 @@ from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError
 from cqs.event_listener import CompositeListener, EventListener
 from cqs.ids import Addresses
-from cqs.journal import recorder
+from cqs.journal import recovery
 from cqs.journal.archive import open_archive
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
@@ -156,7 +156,7 @@ async def open_journal(journal: Journal | None, config: Config, clock: Clock, rn
         return
     rules = _journal_options(config)
     try:
-        recorder.leave_unended(rules, clock, rng)
+        recovery.leave_unended(rules, clock, rng)
     except OSError as error:
         _log.warning("journal_not_marked", folder=str(rules.folder), reason=error.strerror or str(error))
 
@@ -174,7 +174,6 @@ def _journal_options(config: Config) -> JournalOptions:
         file_age_ms=wanted.journal_file_age_ms,
         disk_bytes_max=wanted.journal_max,
         has_digests=not config.security.is_encrypt_messages,
-        is_uploaded=bool(wanted.journal_url),
     )
 
 

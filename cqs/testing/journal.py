@@ -6,30 +6,42 @@ from __future__ import annotations
 import random
 
 from cqs.clock import Clock
+from cqs.journal import spool as spools
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import Recorder
 
 
 class JournalHere(Journal):
-    """Writes a journal from the test's own process. Events take the usual path, as frames, when `flush` or `finish` is
+    """Writes a journal from the test's own process. Events leave the spool when `flush`, `finish` or `kill` is
     called. Raises OSError when the folder can't be written."""
 
     def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         super().__init__(rules, clock)
-        self.writing = Recorder(rules, clock, rng)
-        self.writing.open()
+        self._spool = self.buffer.spool = spools.create_unnamed(spools.draw_name(rng))
+        self.writing = Recorder(rules, clock, self._spool)
+        self.writing.open(rng)
+        self.writing.adopt_orphans()
+        self.recorder.orphans = self.writing.report().orphans
 
     def flush(self) -> None:
         """Writes the buffered events."""
-        if (frame := self.buffer.take()) is None:
-            self.writing.tick()
-        while frame is not None:
-            self.writing.record(frame.data)
-            frame = self.buffer.take()
+        while self.buffer.spool:
+            self.buffer.refill()
+            self.writing.record(self._spool.head)
+            self._spool.tail = self._spool.head
+            if self.buffer.is_empty:
+                return
 
     def finish(self) -> None:
         """Writes the buffered events and the closing line. Idempotent."""
         self.flush_empty_receives()
         self.flush()
+        self._spool.is_stopped = True
         self.writing.close()
+
+    def kill(self) -> None:
+        """Ends the journal as the recorder of a killed server does. Later events go nowhere."""
+        self._spool.alive_ms = self._now_ms()
+        self.writing.close()
+        self.buffer.spool = None

@@ -24,7 +24,6 @@ from contextlib import suppress
 from pathlib import Path
 
 import cqs
-from cqs.util import system
 from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
@@ -120,10 +119,6 @@ class Child:
         except subprocess.TimeoutExpired:
             self._process.kill()
             await asyncio.to_thread(self._process.wait, wait_s_max)
-
-    def hurry(self) -> None:
-        """Restores the child's priority, if allowed: at the lowest it hardly runs on a busy machine."""
-        system.restore_priority(self.pid)
 
     def kill(self) -> None:
         """Kills the child; `ended` is called soon after."""

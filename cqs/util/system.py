@@ -97,29 +97,11 @@ def read_available_bytes() -> int | None:
 # Processes
 
 
-def lower_priority() -> None:
-    """Lets this process run only when the CPU is otherwise idle, or as nearly so as the system can."""
-    with suppress(OSError):
-        if sys.platform != "darwin" and hasattr(os, "sched_setscheduler"):
-            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-        else:
-            os.nice(19)
-
-
 def schedule_as_batch() -> None:
     """Keeps this process from preempting others when it wakes, where the system can. Its share of the CPU stays."""
     with suppress(OSError):
         if sys.platform != "darwin" and hasattr(os, "sched_setscheduler"):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-
-
-def restore_priority(pid: int) -> None:
-    """Undoes that process's `lower_priority`. Only root may: else it stays as it is."""
-    with suppress(OSError):
-        if sys.platform != "darwin" and hasattr(os, "sched_setscheduler"):
-            os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
-        else:
-            os.setpriority(os.PRIO_PROCESS, pid, os.getpriority(os.PRIO_PROCESS, 0))
 
 
 def end_with_parent() -> None:

@@ -135,7 +135,7 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
             file.predecessor = line.get("predecessor") or file.predecessor
         case EventName.CLOSED:
             file.closed_lines, file.closed_checksum = count, line.get("checksum")
-            file.is_last |= line.get("is_last", False)
+            file.is_last |= line.get("is_last", False) or line.get("is_recovered", False)
         case EventName.DROPPED_EVENTS:
             file.dropped += count
         case EventName.PRUNED:

@@ -75,7 +75,7 @@ class _Servers(Golden):
 
     def open(self) -> None:
         folder = self._directory / "journal"
-        options = [JournalOptions(folder, f"node-{name}", file_age_ms=_FILE_AGE_MS, is_uploaded=True) for name in "ab"]
+        options = [JournalOptions(folder, f"node-{name}", file_age_ms=_FILE_AGE_MS) for name in "ab"]
         self.journals = [JournalHere(one, self.clock, self.rng) for one in options]
 
     def upload(self, target: str) -> None:

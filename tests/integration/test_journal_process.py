@@ -1,4 +1,4 @@
-"""The journal of a real server: complete after a graceful stop, and marked as incomplete after a kill."""
+"""The journal of a real server: complete after a graceful stop, and after a kill."""
 
 from __future__ import annotations
 
@@ -21,7 +21,6 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 _WRITTEN_S_MAX = 240
-"""The recorder runs in idle time, of which a busy machine has little."""
 
 
 def play(server: ServerProcess, count: int) -> None:
@@ -34,15 +33,12 @@ def play(server: ServerProcess, count: int) -> None:
     client.close()
 
 
-def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it(tmp_path: Path) -> None:
+def test_killed_server_leaves_every_answered_event_in_a_closed_file(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     server = ServerProcess(tmp_path / "data", "--journal", "full", "--journal-node", "api-1")
     folder = tmp_path / "data" / "journal"
     server.start()
     play(server, 3)
-    until_s = time.monotonic() + _WRITTEN_S_MAX
-    while len(lines_of(find_files(folder)[0].path)) < 11 and time.monotonic() < until_s:
-        time.sleep(0.02)
     server.kill()
     server.start()
     play(server, 2)
@@ -52,12 +48,12 @@ def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it
     assert (killed.is_finished, ended.is_finished) == (True, True)
     assert killed.incarnation != ended.incarnation
     first, second = lines_of(killed.path), lines_of(ended.path)
-    events = [line.event for line in first]
-    assert events[:2] == [EventName.OPENED, EventName.ALIVE]
-    assert events[2:] == [*[EventName.SENT] * 3, *[EventName.RECEIVED] * 3, *[EventName.DELETED] * 3]
-    assert [line.number for line in first] == list(range(1, 12))
-    assert [(line.run, line.sender, line.index) for line in first[2:5]] == [("run", "s", place) for place in range(3)]
-    assert len({line.call for line in first[5:8]}) == 1
+    told = [line for line in first if line.address]
+    assert [line.event for line in told] == [*[EventName.SENT] * 3, *[EventName.RECEIVED] * 3, *[EventName.DELETED] * 3]
+    assert [line.number for line in first] == list(range(1, len(first) + 1))
+    assert [(line.run, line.sender, line.index) for line in told[:3]] == [("run", "s", place) for place in range(3)]
+    assert len({line.call for line in told[3:6]}) == 1
+    assert (first[-1].is_recovered, second[-1].is_recovered) == (True, False)
     assert second[-1].event is EventName.CLOSED
     assert second[-1].counts["sent"] == 2
     assert {line.node for line in first + second} == {"api-1"}

@@ -15,11 +15,11 @@ import pytest
 
 from cqs.clock import SystemClock
 from cqs.events import EventName, Line
-from cqs.journal import recorder_process
-from cqs.journal.buffer import LINES_MAX
+from cqs.journal import recorder_process, spool
 from cqs.journal.files import find_files
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
+from cqs.journal.records import LINES_MAX
 from cqs.message import Message
 from tests.integration.test_journal_process import play
 from tests.processes import children_of, command_of, runs
@@ -30,7 +30,6 @@ from tests.waiting import until
 pytestmark = pytest.mark.slow
 
 _WITHIN_S = 240
-"""The recorder runs in idle time, of which a busy machine has little."""
 
 
 @pytest.fixture(autouse=True)
@@ -72,7 +71,7 @@ def recorders_of(server: ServerProcess) -> list[int]:
 
 async def test_all_that_was_told_is_written_and_the_process_ends(journal: Journal, tmp_path: Path) -> None:
     recorder = pid_of(journal)
-    assert os.sched_getscheduler(recorder) == os.SCHED_IDLE
+    assert os.sched_getscheduler(recorder) == os.SCHED_BATCH
     for _ in range(100):
         delete(journal, 70)
 
@@ -83,20 +82,7 @@ async def test_all_that_was_told_is_written_and_the_process_ends(journal: Journa
     assert (lines[0].event, lines[-1].event, len(lines)) == (EventName.OPENED, EventName.CLOSED, 7_002)
     assert [line.number for line in lines] == list(range(1, 7_003))
     assert lines[-1].counts == {"opened": 1, "deleted": 7_000}
-    assert (runs(recorder), journal.dropped, journal.recorder.unreported) == (False, 0, 0)
-
-
-async def test_a_server_that_stops_does_not_leave_its_recorder_to_idle_time(journal: Journal) -> None:
-    recorder = pid_of(journal)
-    os.kill(recorder, signal.SIGSTOP)
-
-    closing = asyncio.create_task(journal.close())
-    await asyncio.sleep(0)
-    scheduler = os.sched_getscheduler(recorder)
-    os.kill(recorder, signal.SIGCONT)
-    await closing
-
-    assert scheduler == (os.SCHED_OTHER if os.geteuid() == 0 else os.SCHED_IDLE)
+    assert (runs(recorder), journal.dropped, spool.locate(lines[0].incarnation).exists()) == (False, 0, False)
 
 
 async def test_a_signal_to_the_group_does_not_end_a_recorder_that_is_about_to_begin(tmp_path: Path) -> None:
@@ -112,40 +98,29 @@ async def test_a_signal_to_the_group_does_not_end_a_recorder_that_is_about_to_be
     assert [events_of(lines) for lines in lines_in(tmp_path)] == [["opened", "closed"]]
 
 
-async def test_what_a_killed_recorder_had_is_counted_and_the_next_one_says_so(journal: Journal, tmp_path: Path) -> None:
-    killed = pid_of(journal)
+async def test_the_successor_of_a_killed_recorder_writes_each_event_once(journal: Journal, tmp_path: Path) -> None:
+    killed, ring = pid_of(journal), journal.buffer.spool
     delete(journal, LINES_MAX)
-    await until(lambda: journal.recorder.unreported == 0, _WITHIN_S)
+    await until(lambda: ring.tail == ring.head, _WITHIN_S)
     os.kill(killed, signal.SIGSTOP)
     delete(journal, LINES_MAX)
-    assert journal.recorder.unreported == LINES_MAX
 
     os.kill(killed, signal.SIGKILL)
     await until(lambda: journal.recorder.pid not in (None, killed), _WITHIN_S)
     delete(journal, 3)
     await journal.close()
 
-    assert journal.dropped == LINES_MAX
-    first, second = sorted(lines_in(tmp_path), key=len, reverse=True)
-    assert events_of(first) == ["opened", *["deleted"] * LINES_MAX]
-    assert second[0].incarnation != first[0].incarnation
-    assert sorted(events_of(second)) == ["closed", "deleted", "deleted", "deleted", "dropped_events", "opened"]
-    assert [line.count for line in second if line.event is EventName.DROPPED_EVENTS] == [LINES_MAX]
+    [lines] = lines_in(tmp_path)
+    assert (events_of(lines).count("deleted"), lines[-1].is_last, journal.dropped) == (2 * LINES_MAX + 3, True, 0)
 
 
-async def test_messages_are_let_go_while_the_recorder_takes_nothing(journal: Journal) -> None:
-    os.kill(pid_of(journal), signal.SIGSTOP)
+async def test_no_message_is_kept_alive(journal: Journal) -> None:
     message = Message(address=1, body="may be a megabyte", sent_ms=1)
-    while not journal.dropped:
-        journal.sent(QUEUE, [message] * LINES_MAX)
     references = sys.getrefcount(message)
 
     journal.sent(QUEUE, [message])
 
-    try:
-        await until(lambda: sys.getrefcount(message) == references, _WITHIN_S)
-    finally:
-        os.kill(pid_of(journal), signal.SIGKILL)
+    assert sys.getrefcount(message) == references
 
 
 async def test_full_disk_loses_what_came_meanwhile_and_says_how_much(journal: Journal, tmp_path: Path) -> None:
@@ -178,8 +153,9 @@ async def test_signals_to_the_whole_group_do_not_end_the_recorder(
 
 
 async def test_a_stuck_recorder_holds_up_nobody_and_costs_no_more_than_the_buffer(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(spool, "RING_BYTES_MAX", spool.RING_BYTES_MIN)
     journal = Journal(JournalOptions(tmp_path, "api-1", buffer_bytes_max=1_000_000), SystemClock())
     await journal.open()
     os.kill(pid_of(journal), signal.SIGSTOP)
@@ -210,10 +186,8 @@ async def test_server_answers_on_when_its_recorder_is_killed(tmp_path: Path) -> 
     assert server.stop() == 0
 
     assert "journal_recorder_died" in server.log
-    first, second = lines_in(tmp_path / "data" / "journal")
-    assert EventName.CLOSED not in {line.event for line in first}
-    assert second[-1].event is EventName.CLOSED
-    assert second[-1].counts["sent"] >= 4
+    [lines] = lines_in(tmp_path / "data" / "journal")
+    assert (lines[-1].is_last, lines[-1].counts["sent"]) == (True, 9)
 
 
 async def test_killed_server_leaves_no_recorder_behind(tmp_path: Path) -> None:
@@ -225,7 +199,9 @@ async def test_killed_server_leaves_no_recorder_behind(tmp_path: Path) -> None:
     server.kill()
 
     await until(lambda: not runs(recorder), _WITHIN_S)
-    assert events_of(lines_in(tmp_path / "data" / "journal")[0])[0] == "opened"
+    [file] = find_files(tmp_path / "data" / "journal")
+    assert (file.is_finished, lines_of(file.path)[-1].is_recovered) == (True, True)
+    assert not spool.locate(file.incarnation).exists()
 
 
 async def test_a_journal_that_can_not_be_written_says_so_until_it_can(tmp_path: Path, journal: Journal) -> None:

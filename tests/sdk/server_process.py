@@ -14,7 +14,6 @@ from urllib.request import urlopen
 
 from tests import launcher
 from tests.launcher import ROOT, START_S_MAX
-from tests.processes import descendants_of, hurry
 
 _ENDPOINT = re.compile(r"http://127\.0\.0\.1:(\d+)")
 _STOP_S_MAX = 60.0
@@ -50,8 +49,7 @@ class ServerProcess:
         return self._log_path.read_text(errors="replace")
 
     def start(self, until: str = "/ready") -> None:
-        """Starts the server and waits until that path answers 200. The recorder of its journal, which by then has begun
-        its first file, is taken out of SCHED_IDLE."""
+        """Starts the server and waits until that path answers 200."""
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
         command = [sys.executable, *self._program, "serve", "--port", str(self.port), "--data-dir", str(self._data_dir)]
         with self._log_path.open("wb") as log:
@@ -64,8 +62,6 @@ class ServerProcess:
                 self.kill()
                 raise AssertionError(f"the server did not start:\n{self.log}")
             time.sleep(0.02)
-        for child in descendants_of(self.pid):
-            hurry(child)
 
     def stop(self) -> int:
         """Stops the server as an operator would. Returns its exit status."""

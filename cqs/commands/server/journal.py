@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 import msgspec
 
+from cqs.clock import SystemClock
 from cqs.commands.group import AliasedGroup
 from cqs.commands.options import load_settings
 from cqs.commands.server_command import table
@@ -19,6 +20,7 @@ from cqs.errors import CannotStart
 from cqs.events import EventName, Line
 from cqs.journal.files import JournalFile, find_files, finish_leftovers, prune
 from cqs.journal.reader import decode_events, text_of_file
+from cqs.journal.recovery import recover
 from cqs.util.plural import counted
 from cqs.util.terminal import escape_json
 
@@ -123,6 +125,7 @@ def prune_files(folder: Path, keep: str) -> None:
     assert isinstance(bytes_max, int)
     _refuse_missing(folder)
     try:
+        recover(folder, SystemClock())
         finish_leftovers(folder)
         count, freed = prune(folder, bytes_max, counts_uploaded=True)
     except OSError as error:

@@ -1,5 +1,5 @@
-"""Real processes are killed with SIGKILL under load: the audit reports what is missing and how many messages it
-concerns, and never claims "lost 0"."""
+"""Real processes are killed with SIGKILL under load. That leaves no gap, but a reboot does: the audit then reports what
+is missing and how many messages it concerns."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ import pytest
 from pyspark.sql import SparkSession
 
 from cqs.events import EventName, Line
-from cqs.journal.buffer import LINES_MAX
+from cqs.journal import spool
 from cqs.journal.files import find_files
+from cqs.journal.records import LINES_MAX
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State, format_verdict_line
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.integration.test_journal_recorder import recorders_of
-from tests.processes import hurry, is_stopped, runs
+from tests.processes import is_stopped, runs
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
 from tests.unit.journal.bench import lines_of
@@ -29,9 +30,6 @@ pytestmark = pytest.mark.extended
 
 BEFORE, UNHEARD = 20, LINES_MAX + 1
 WRITTEN_S_MAX = 240
-"""The recorder runs in idle time, of which a busy machine has little, unless root runs the tests."""
-BEATS_MAX = 20
-"""A server writes a sign of life every ten seconds."""
 
 
 @pytest.fixture
@@ -75,8 +73,8 @@ def drain(server: ServerProcess) -> int:
 
 
 def recorder_that_hears_no_more(server: ServerProcess) -> int:
-    """Pauses the recorder with SIGSTOP and returns its pid. Earlier sends are in its file, but at least one message
-    acknowledged meanwhile is not: a frame of the buffer is passed on only when it is full."""
+    """Pauses the recorder with SIGSTOP and returns its pid. Earlier sends are in its file, but those that are
+    acknowledged meanwhile are only in the spool."""
     [recorder] = recorders_of(server)
     send(server, BEFORE)
     wait_until(lambda: len(addresses(journal_of(server), EventName.SENT)) == BEFORE, WRITTEN_S_MAX)
@@ -112,29 +110,31 @@ def check(found: Audit, lines: list[Line], kinds: set[GapKind]) -> None:
     assert found.totals.acknowledged == len(addresses(lines, EventName.SENT))
 
 
-def test_killed_recorder_proves_nothing(spark: SparkSession, tmp_path: Path, server: ServerProcess) -> None:
-    killed = recorder_that_hears_no_more(server)
-    os.kill(killed, signal.SIGKILL)
-    wait_until(lambda: any(hurry(pid) for pid in recorders_of(server) if pid != killed))
+@pytest.mark.parametrize("killed", ["recorder", "server", "both"])
+def test_a_kill_leaves_no_gap(spark: SparkSession, tmp_path: Path, server: ServerProcess, killed: str) -> None:
+    recorder = recorder_that_hears_no_more(server)
+    if killed != "recorder":
+        server.kill()
+    os.kill(recorder, signal.SIGCONT if killed == "server" else signal.SIGKILL)
+    wait_until(lambda: not runs(recorder))
+    if killed != "recorder":
+        server.start()
     assert drain(server) == BEFORE + UNHEARD
     assert server.stop() == 0
 
-    found, lines = audited(spark, tmp_path), journal_of(server)
+    found = audited(spark, tmp_path)
 
-    check(found, lines, {GapKind.NO_END, GapKind.DROPPED})
-    [dropped] = [gap.lines for gap in found.integrity.gaps if gap.kind is GapKind.DROPPED]
-    assert dropped is not None
-    missing = BEFORE + UNHEARD - found.totals.acknowledged
-    missing += missing // 10  # Each batch has a line too.
-    assert missing <= dropped <= missing + BEFORE + BEATS_MAX, "only what it wrote and had not reported yet is too much"
-    assert f"about {dropped} events" in found.verdict.reasons[0]
+    assert (found.integrity.gaps, found.verdict.state) == ([], State.PROVEN)
+    assert found.totals.acknowledged == BEFORE + UNHEARD
+    assert ("the crash of api-1" in [one.text for one in found.statement.incidents]) == (killed != "recorder")
 
 
-def test_killed_server_proves_nothing(spark: SparkSession, tmp_path: Path, server: ServerProcess) -> None:
+def test_a_reboot_leaves_a_gap(spark: SparkSession, tmp_path: Path, server: ServerProcess) -> None:
     recorder = recorder_that_hears_no_more(server)
     server.kill()
     os.kill(recorder, signal.SIGKILL)
     wait_until(lambda: not runs(recorder))
+    spool.delete(journal_of(server)[0].incarnation)
     server.start()
     assert drain(server) == BEFORE + UNHEARD
     assert server.stop() == 0

@@ -21,7 +21,7 @@ from cqs.journal import files, writer
 from cqs.journal.files import find_files, finish_leftovers, node_name, prune
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
-from cqs.journal.recorder import leave_unended
+from cqs.journal.recovery import leave_unended
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from cqs.util.files import lock, wait_for_lock

@@ -16,9 +16,10 @@ import pytest
 from cqs.cache.interface import Received
 from cqs.events import EventName
 from cqs.ids import text_of, texts_of
-from cqs.journal.buffer import LINES_MAX
+from cqs.journal import spool
 from cqs.journal.files import find_files
 from cqs.journal.journal import BEAT_MS
+from cqs.journal.records import LINES_MAX
 from cqs.message import Attribute, Message
 from cqs.pool import Pool
 from cqs.queue import Settings
@@ -202,8 +203,9 @@ def test_sampling_keeps_all_of_a_message_or_nothing(tmp_path: Path) -> None:
     assert [line.number for line in lines] == list(range(1, len(lines) + 1))
 
 
-def test_what_the_buffer_has_no_room_for_is_counted_and_told(tmp_path: Path) -> None:
-    bench = JournalBench(tmp_path, buffer_bytes_max=110 * LINES_MAX)
+def test_what_the_buffer_has_no_room_for_is_counted_and_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(spool, "RING_BYTES_MAX", 60 * LINES_MAX)
+    bench = JournalBench(tmp_path, buffer_bytes_max=60 * LINES_MAX)
     for _ in range(3):
         bench.send(*["x"] * LINES_MAX)
     bench.send("e")
@@ -227,12 +229,12 @@ def test_what_can_not_be_packed_is_counted_and_fails_nobody(
     bench.send("x")
     bench.flush()
 
-    assert bench.names() == ["opened", "dropped_events", "sent", "sent", "sent"]
+    assert bench.names() == ["opened", "sent", "dropped_events", "sent", "sent"]
     assert bench.journal.dropped == 1
     assert "journal_call_unfit" in capsys.readouterr().out
 
 
-def test_frame_that_can_not_be_packed_is_counted_and_the_next_one_tells(bench: JournalBench) -> None:
+def test_record_that_can_not_be_packed_is_counted_and_the_next_one_tells(bench: JournalBench) -> None:
     bench.journal.deleted(QUEUE, [1, 2], object())  # type: ignore[arg-type]
     bench.flush()
     bench.send("after")
@@ -268,7 +270,7 @@ def test_full_disk_loses_whole_lines_and_says_how_many(bench: JournalBench, monk
     assert [line.number for line in lines] == [1, 2, 3, 4, 5, 6]
     assert lines[3].count == 3
     report = bench.journal.writing.report()
-    assert (report.lines, report.lost) == (5, 3)
+    assert report.lost == 3
     notes = [(level, event) for level, event, _ in report.notes]
     assert notes == [("error", "journal_write_failed"), ("warning", "journal_events_dropped")]
 
@@ -316,12 +318,12 @@ def test_calls_beside_a_kind_that_can_not_be_packed_keep_their_order_and_their_m
     bench.journal.deleted(QUEUE, [4])
     bench.flush()
 
-    told = sorted(bench.lines(), key=lambda line: line.number)[2:]
+    told = [line for line in bench.lines() if line.address]
     assert [line.address for line in told] == texts_of([1, 2, 3, 4])
     assert bench.journal.dropped == 1
 
 
-def test_last_frame_that_can_not_be_packed_leaves_its_gap(tmp_path: Path) -> None:
+def test_last_record_that_can_not_be_packed_leaves_its_gap(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
     bench.journal.deleted(QUEUE, [1, 2], object())  # type: ignore[arg-type]
     bench.journal.finish()

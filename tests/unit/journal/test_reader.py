@@ -17,10 +17,10 @@ from cqs.commands.server import journal as command
 from cqs.errors import CannotStart
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
-from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import find_files, finish_leftovers
 from cqs.journal.lines import encode_line
 from cqs.journal.reader import decode_events
+from cqs.journal.records import LINES_MAX
 from cqs.message import Attribute
 from tests.unit.journal.bench import QUEUE, JournalBench
 
