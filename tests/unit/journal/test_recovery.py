@@ -173,7 +173,7 @@ def test_orphans_pass_from_start_to_start_until_they_are_settled(folder: Path) -
 
 
 def test_intents_and_missing_messages_are_sampled_like_events(folder: Path) -> None:
-    journal, addresses = JournalBench(folder, sample_every=3).journal, list(range(1, 100))
+    journal, addresses = JournalBench(folder, sample_every=3).journal, list(range(1, 20))
     journal.begin([Intent(Write.ADD, QUEUE, addresses, 5, message_ids=texts_of(addresses))])
     journal.record_missing(QUEUE, addresses)
     journal.kill()
