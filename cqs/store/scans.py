@@ -57,3 +57,6 @@ class StoreScans:
     others."""
     incremental_scan: DeepScan | None = None
     """A deep scan that may leave out what this node's earlier ones have found. None = the store has no such scan."""
+    scan_acknowledged: Callable[[Queue, int, int], AsyncIterator[list[Stored]]] | None = None
+    """Yields the messages between two addresses in order, among them all that this data centre has acknowledged, even
+    if they were late or have expired. None = the ordinary scan does that."""

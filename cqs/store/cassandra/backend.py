@@ -88,6 +88,7 @@ class CassandraBackend(Backend):
             filter_confirmed=takeovers.certain,
             read_underreplicated=takeovers.seek,
             incremental_scan=self.store.incremental_scan,
+            scan_acknowledged=self.store.scanner.scan_acknowledged,
         )
 
     def report(self) -> StoreReport:

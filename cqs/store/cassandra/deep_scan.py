@@ -135,6 +135,16 @@ class DeepScans:
         ranges += [one for one in aged if one[1] > busy_at]
         return Plan(now_ms, is_busy, ranges, last.rows, last.survivors)
 
+    async def plan_recount(self, queue: Queue) -> Plan:
+        """Returns a plan that finds every acknowledged message, and is not to be finished. In a busy queue, it leaves
+        out where deep scans found nothing although they looked again at the first of the ages."""
+        is_busy = await self.tombstones.find_end(queue.storage_id, 0, FEW) < END_AT
+        last = await self._read_progress(queue.storage_id) if is_busy else None
+        if last is None:
+            return Plan(0, is_busy, [(at_of_ms(queue.created_ms - TRAIL_MS), END_AT)], {}, {})
+        settled_at = min(last.resume_at, _find_aged_at(last.began_ms, AGES_MS[0]))
+        return Plan(0, is_busy, [(settled_at, END_AT)], last.rows, last.survivors)
+
     async def finish(
         self, queue: Queue, plan: Plan, end_at: int, found: dict[int, list[Range]], firsts: dict[int, list[int]]
     ) -> None:

@@ -141,13 +141,8 @@ class Scanner:
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
         """Yields messages in pages and in address order, without trusting the low-water marks. It reads the ranges that
         deep_scan.py chooses."""
-        plan, end_at = await self.deep.plan(queue, is_incremental=is_incremental), ids.key_of(end - 1) + 1
-        cursors, firsts = list[_RowCursor](), defaultdict[int, list[int]](list)
-        for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items():
-            if merged := merge_ranges(ranges, end_at):
-                cursors.append(_RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0)))
-            if row in plan.survivors and (listed := _list_outside(plan.survivors[row].addresses, merged)):
-                cursors.append(_RowCursor(self._look_up(queue, listed, ids.END), listed[0]))
+        plan = await self.deep.plan(queue, is_incremental=is_incremental)
+        cursors, firsts = await self._open_plan(queue, plan, 0, end), defaultdict[int, list[int]](list)
         found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
         async for page in _merge(cursors, end, self._reads):
             for one in page:  # Messages with few tombstones between them share a range.
@@ -161,6 +156,26 @@ class Scanner:
             yield page
         with suppress(StoreUnavailable, OutcomeUnknown):  # The next leader would only read more.
             await self.deep.finish(queue, plan, ids.key_of(end), dict(found), firsts)
+
+    async def scan_acknowledged(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
+        """Yields the messages with start ≤ address < end in order, also expired and late ones. It skips tombstones by
+        what deep scans have found, and leaves their progress alone."""
+        cursors = await self._open_plan(queue, await self.deep.plan_recount(queue), start, end)
+        async for page in _merge(cursors, end, self._reads):
+            if found := [one for one in page if one.address >= start]:
+                yield found
+
+    async def _open_plan(self, queue: Queue, plan: Plan, start: int, end: int) -> list[_RowCursor]:
+        """Returns cursors for the part of the plan that lies between the times of both addresses."""
+        cursors, start_at, end_at = list[_RowCursor](), ids.key_of(start), ids.key_of(end - 1) + 1
+        plan = plan._replace(ranges=[(max(low, start_at), high) for low, high in plan.ranges])
+        for row, ranges in (await self._narrow_plan(queue, plan, end_at)).items():
+            if merged := merge_ranges([(max(low, start_at), high) for low, high in ranges], end_at):
+                cursors.append(_RowCursor(self._read_ranges(queue, row, merged), ids.pack(merged[0][0], 0)))
+            survivors = [one for one in plan.survivors[row].addresses if one >= start] if row in plan.survivors else []
+            if listed := _list_outside(survivors, merged):
+                cursors.append(_RowCursor(self._look_up(queue, listed, ids.END), listed[0]))
+        return cursors
 
     async def _narrow_plan(self, queue: Queue, plan: Plan, end_at: int) -> dict[int, list[Range]]:
         """Returns, by row, the ranges of the plan that may hold messages, and of late arrivals unless it looks back."""

@@ -1,0 +1,212 @@
+"""Decides when each shard's stored messages are counted for the journal (`cqs.node.shard_census`), so that an audit can
+tell a lost message from a waiting one.
+
+A round has limits of its own for each kind of shard, so neither a backlog nor many idle queues delay a small queue:
+
+    a start ──► unseen ──► small ◄──► large          counted in turns, round after round
+                   │        │ ▲
+                   │  empty ▼ │ a send
+                   └──────► idle                     not read, and takes no memory
+
+A standalone node learns of sends from its journal. In a cluster, the node that maintains the caches counts, and learns
+of sends from the marks that all nodes store. Since a mark may fail, it also reads a few idle shards in each round.
+
+With several data centres nothing is counted: a message that one has acknowledged may be missing in the other for any
+length of time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from itertools import islice
+
+import structlog
+
+from cqs.journal.journal import Journal
+from cqs.node.oldest import PAUSE_FACTOR, PERIOD_MS
+from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.store.coordination import PERIOD_MS as MARK_MS
+from cqs.util.tasks import report_failure, report_success
+
+LOOK_S = 1.0
+ROUND_MESSAGES, ROUND_S = 100_000, 30.0
+"""A round reads about so many messages of each kind of shard, for this time at most."""
+ROUND_SHARDS, CLUSTER_ROUND_SHARDS, IDLE_SHARDS = 10_000, 500, 20
+"""The most shards of a kind that a round reads: on a standalone node, in a cluster, and of a cluster's idle ones."""
+REPEAT_BYTES = 32_000
+"""How many bytes an average round spends on records that have not changed. They show the audit that a message has
+outlasted a gap of which this node does not know."""
+AFTER_GAP_S = 45.0
+"""Where clocks may differ, a census is repeated after this time, so that it is later than a gap by every clock."""
+RETRY_S = 900.0
+"""A failure is reported for so long, unless its shard is counted before."""
+_log = structlog.get_logger("cqs.journal")
+
+
+class CensusRecorder:
+    """Counts the shards that may hold messages, and records until when all have been counted. Belongs to one engine.
+    Shards go by their storage ids."""
+
+    def __init__(self, engine: Engine, journal: Journal) -> None:
+        self._engine, self._journal = engine, journal
+        self._shards: dict[int, ShardCensus] = {}
+        """The small and large shards. The one that has waited longest for its turn is first."""
+        self._unseen: dict[int, None] = {}
+        self._unseen_ms = 0
+        """The unseen shards may have been sent to until this time."""
+        self._idle_ms = 0
+        """The idle shards were still empty at this time."""
+        self._idle: list[int] = []
+        """The shards that have yet to be checked for a failed mark."""
+        self._watched_ms = 0
+        """All sends until this time are known; 0 = any shard may hold messages."""
+        self._dropped = journal.dropped
+        self._nodes: set[str] = set()
+        self._after_gap_s = float("inf")
+        self._round = 0
+        self._problem = ""
+
+    async def run(self) -> None:
+        """Runs for ever: a round for each journal file, at least one in PERIOD_MS, and one soon after a gap ends."""
+        clock, due_s = self._engine.clock, 0.0
+        while self._engine.cluster.homes is None:
+            dropped, was_counting = self._journal.dropped, self._is_counting
+            await clock.sleep(LOOK_S)
+            is_urgent = (self._journal.dropped == dropped and self._notice_gap()) or self._is_counting != was_counting
+            if is_urgent or clock.monotonic_s() >= due_s:
+                due_s = clock.monotonic_s() + min(PERIOD_MS, self._journal.file_age_ms) / 1_000
+                await self.step()
+
+    async def step(self) -> None:
+        """Makes one round. A shard that can't be read gets no record, and holds back the time until which all are
+        counted. Never raises."""
+        if not self._is_counting:
+            self._journal.take_sent_to()
+            self._shards, self._unseen, self._watched_ms = {}, {}, 0
+            return
+        self._notice_gap()
+        self._round, self._problem = self._round + 1, ""
+        try:
+            await self._make_round()
+            report_success()
+        except Exception as error:
+            self._report(error)
+        if self._problem:
+            _log.warning("census_not_recorded", reason=self._problem)
+
+    @property
+    def _is_counting(self) -> bool:
+        cluster = self._engine.cluster
+        return cluster.homes is None and cluster.maintenance.is_held and not self._journal.trouble
+
+    def _notice_gap(self) -> bool:
+        """Has everything listed again if events were dropped or a node has gone, and returns whether it did."""
+        nodes = {node.incarnation for node in self._engine.cluster.membership.others}
+        are_dropped, is_node_gone = self._journal.dropped != self._dropped, bool(self._nodes - nodes)
+        self._dropped, self._nodes = self._journal.dropped, nodes
+        if are_dropped or is_node_gone:
+            self._plan_repeat()
+        elif self._engine.clock.monotonic_s() >= self._after_gap_s:
+            self._after_gap_s = float("inf")
+        else:
+            return False
+        for census in self._shards.values():
+            census.forget_records(are_dropped=are_dropped)
+        if are_dropped:
+            self._watched_ms = 0
+        return True
+
+    def _plan_repeat(self) -> None:
+        if find_skew_ms(self._engine):
+            self._after_gap_s = self._engine.clock.monotonic_s() + AFTER_GAP_S
+
+    async def _make_round(self) -> None:
+        began_ms = await read_earliest_ms(self._engine)
+        await self._watch_sends()
+        self._idle_ms = began_ms
+        rounds = sum(census.repeat_bytes for census in self._shards.values()) / REPEAT_BYTES
+        for census in self._shards.values():
+            if self._round - census.repeated_round >= rounds and not census.is_in_pass:
+                census.repeat(self._round)
+        large = [storage_id for storage_id, census in self._shards.items() if census.is_large]
+        small = [storage_id for storage_id, census in self._shards.items() if not census.is_large]
+        unseen = list(self._unseen) or self._take_idle()
+        for kind in (small, unseen, large):
+            await self._count_all(kind, may_go_on=kind is large)
+        counted_ms = min([began_ms, *(census.counted_ms for census in self._shards.values())])
+        if counted_ms and not self._unseen and self._journal.dropped == self._dropped:
+            self._journal.record_counted(counted_ms)
+
+    async def _watch_sends(self) -> None:
+        """Adds the shards that were sent to since the last round, or all if that is unknown. Raises
+        StoreUnavailable."""
+        engine, activity, registry = self._engine, self._engine.coherence.activity, self._engine.registry
+        sent_to: list[Queue] = []
+        if not engine.cluster.is_standalone:
+            await activity.read(may_recall=True)
+            sent_to = activity.list_marked() if activity.is_complete else registry.list_shards()
+            if engine.clock.now_ms() - self._watched_ms >= MARK_MS:
+                self._watched_ms = 0
+        if not self._watched_ms:
+            self._plan_repeat()
+            shards = registry.list_shards()
+            self._unseen = dict.fromkeys(shard.storage_id for shard in shards)
+            sent_to += [shard for shard in shards if shard in activity or shard.storage_id in self._shards]
+            self._unseen_ms = engine.clock.now_ms() + find_skew_ms(engine)
+        for queue in filter(None, map(registry.of_uid, self._journal.take_sent_to())):
+            sent_to += queue.list_shards()
+        self._watched_ms = max(self._watched_ms, engine.clock.now_ms())
+        for shard in sent_to:
+            self._follow(shard.storage_id).sent_ms = self._watched_ms + find_skew_ms(engine)
+
+    def _follow(self, storage_id: int) -> ShardCensus:
+        """Returns a shard's census, which it begins if the shard was idle or unseen."""
+        if (census := self._shards.get(storage_id)) is None:
+            census = self._shards[storage_id] = ShardCensus(self._engine, self._journal)
+            census.repeated_round, census.sent_ms = self._round, self._unseen_ms
+            census.counted_ms = 0 if storage_id in self._unseen else self._idle_ms
+        self._unseen.pop(storage_id, None)
+        return census
+
+    def _take_idle(self) -> list[int]:
+        if self._engine.cluster.is_standalone:
+            return []
+        idle = self._idle or [shard.storage_id for shard in self._engine.registry.list_shards()]
+        self._idle = idle[IDLE_SHARDS:]
+        return [storage_id for storage_id in idle[:IDLE_SHARDS] if storage_id not in self._shards]
+
+    async def _count_all(self, storage_ids: Iterable[int], *, may_go_on: bool) -> None:
+        """Gives each shard a turn, within a round's limits. With `may_go_on`, it gets more until its pass ends."""
+        clock, messages = self._engine.clock, 0
+        until_s = clock.monotonic_s() + ROUND_S
+        waiting = deque(islice(storage_ids, ROUND_SHARDS if self._engine.cluster.is_standalone else CLUSTER_ROUND_SHARDS))
+        while waiting and messages < ROUND_MESSAGES and clock.monotonic_s() < until_s and self._is_counting:
+            storage_id, began_s = waiting.popleft(), clock.monotonic_s()
+            messages += (count := await self._count(storage_id))
+            if may_go_on and count and storage_id in self._shards and self._shards[storage_id].is_in_pass:
+                waiting.append(storage_id)
+            await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), ROUND_S))
+
+    async def _count(self, storage_id: int) -> int:
+        """Gives a shard a turn, and returns how many messages were read. Forgets it if it is idle, purged or
+        deleted."""
+        census, shard, count = self._follow(storage_id), self._engine.registry.of_storage(storage_id), 0
+        try:
+            count = await census.take_turn(shard) if shard else 0
+            report_success(storage_id)
+            is_done = shard is None or census.is_idle
+        except Exception as error:
+            self._report(error, storage_id)
+            is_done = False
+        del self._shards[storage_id]
+        if not is_done:
+            self._shards[storage_id] = census
+        return count
+
+    def _report(self, error: Exception, storage_id: int | str = "") -> None:
+        """Counts a failure for the node's health, unless that already shows an outage of the store."""
+        outage = self._engine.cluster.membership.store_problem
+        self._problem = outage or report_failure(error, storage_id, retry_s=RETRY_S)
