@@ -45,7 +45,7 @@ class Minute(msgspec.Struct, frozen=True, array_like=True):
             return None
         try:
             data = zlib.decompressobj().decompress(b64decode(self.packed), MESSAGES_MAX * _ADDRESS_BYTES)
-        except zlib.error as error:
+        except (zlib.error, ValueError) as error:
             raise ValueError(f"The addresses of a census can't be read: {error}") from None
         if len(data) != self.count * _ADDRESS_BYTES or _hash(data) != self.digest:
             raise ValueError("The addresses of a census do not match their count and digest.")

@@ -40,6 +40,7 @@ from cqs.journal.journal import Journal
 from cqs.journal.uploader import Uploader
 from cqs.metrics.declarations import CACHE_TROUBLE, CERTIFICATE_EXPIRY, STORE_LOST, STORE_TROUBLE, UNRESOLVED_NAMES
 from cqs.node import bootstrap, drain, heartbeat, statistics
+from cqs.node.census import CensusRecorder
 from cqs.node.oldest import OldestRecorder
 from cqs.node.runs import RunRecorder
 from cqs.node.workload import WorkloadRecorder
@@ -278,6 +279,8 @@ class _Server:
         own.append(keep_running(self.engine.clock, self.runs.run, self.engine.background.failures))
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
+            census = CensusRecorder(self.engine, self.journal)
+            own.append(keep_running(self.engine.clock, census.run, self.engine.background.failures))
             record_faults = partial(self.engine.coherence.faults.run, self.backend.poll_failure)
             own.append(keep_running(self.engine.clock, record_faults))
         return [*build_loops(self.engine), *own]

@@ -23,6 +23,7 @@ from itertools import islice
 
 import structlog
 
+from cqs import ids
 from cqs.journal.journal import Journal
 from cqs.node.oldest import PAUSE_FACTOR, PERIOD_MS
 from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
@@ -85,6 +86,8 @@ class CensusRecorder:
         counted. Never raises."""
         if not self._is_counting:
             self._journal.take_sent_to()
+            for subject in ("", *self._shards):
+                report_success(subject)
             self._shards, self._unseen, self._watched_ms = {}, {}, 0
             return
         self._notice_gap()
@@ -127,9 +130,9 @@ class CensusRecorder:
         began_ms = await read_earliest_ms(self._engine)
         await self._watch_sends()
         self._idle_ms = began_ms
-        rounds = sum(census.repeat_bytes for census in self._shards.values()) / REPEAT_BYTES
         for census in self._shards.values():
-            if self._round - census.repeated_round >= rounds and not census.is_in_pass:
+            rounds = census.repeat_bytes * len(self._shards) / REPEAT_BYTES
+            if self._round - census.repeated_round > rounds and not census.is_in_pass:
                 census.repeat(self._round)
         large = [storage_id for storage_id, census in self._shards.items() if census.is_large]
         small = [storage_id for storage_id, census in self._shards.items() if not census.is_large]
@@ -150,17 +153,18 @@ class CensusRecorder:
             sent_to = activity.list_marked() if activity.is_complete else registry.list_shards()
             if engine.clock.now_ms() - self._watched_ms >= MARK_MS:
                 self._watched_ms = 0
+        sent_ms = ids.ms_of(engine.addresses.next()) + find_skew_ms(engine)  # Addresses may be ahead of the clock.
         if not self._watched_ms:
             self._plan_repeat()
             shards = registry.list_shards()
             self._unseen = dict.fromkeys(shard.storage_id for shard in shards)
             sent_to += [shard for shard in shards if shard in activity or shard.storage_id in self._shards]
-            self._unseen_ms = engine.clock.now_ms() + find_skew_ms(engine)
+            self._unseen_ms = sent_ms
         for queue in filter(None, map(registry.of_uid, self._journal.take_sent_to())):
             sent_to += queue.list_shards()
-        self._watched_ms = max(self._watched_ms, engine.clock.now_ms())
+        self._watched_ms = engine.clock.now_ms()
         for shard in sent_to:
-            self._follow(shard.storage_id).sent_ms = self._watched_ms + find_skew_ms(engine)
+            self._follow(shard.storage_id).sent_ms = sent_ms
 
     def _follow(self, storage_id: int) -> ShardCensus:
         """Returns a shard's census, which it begins if the shard was idle or unseen."""
@@ -182,7 +186,9 @@ class CensusRecorder:
         """Gives each shard a turn, within a round's limits. With `may_go_on`, it gets more until its pass ends."""
         clock, messages = self._engine.clock, 0
         until_s = clock.monotonic_s() + ROUND_S
-        waiting = deque(islice(storage_ids, ROUND_SHARDS if self._engine.cluster.is_standalone else CLUSTER_ROUND_SHARDS))
+        waiting = deque(
+            islice(storage_ids, ROUND_SHARDS if self._engine.cluster.is_standalone else CLUSTER_ROUND_SHARDS)
+        )
         while waiting and messages < ROUND_MESSAGES and clock.monotonic_s() < until_s and self._is_counting:
             storage_id, began_s = waiting.popleft(), clock.monotonic_s()
             messages += (count := await self._count(storage_id))

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from cqs import ids
 from cqs.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_census, find_minute_ms
 from cqs.coherence.expiry import SKEW_MS_MAX
+from cqs.coherence.settling import find_generation
 from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -106,8 +107,7 @@ class ShardCensus:
         if not self.is_in_pass:
             now.began_ms = read_ms
         addresses, read_to = await self._read(shard, now.position, end := ids.first_at(now.began_ms))
-        stored = await engine.store.find(shard.key)
-        if stored is None or (stored.uid, stored.generation) != (shard.uid, shard.generation):
+        if await find_generation(engine.store, shard) is None:
             return len(addresses)
         parts = list(split_range(now.position, read_to, addresses))
         if read_to < end and len(parts) > 1:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from cqs import ids
 from cqs.features import Feature
@@ -85,6 +86,10 @@ class Traffic:
 
 async def sweep(node: CassandraStore, queue: Queue, end: int = ids.END) -> list[int]:
     return [one.address async for page in node.deep_scan(queue, end=end) for one in page]
+
+
+async def recount(node: CassandraStore, queue: Queue) -> list[int]:
+    return [one.address async for page in node.scanner.scan_acknowledged(queue, 0, ids.END) for one in page]
 
 
 class TestAge(OnCassandra):
@@ -312,6 +317,24 @@ class TestAge(OnCassandra):
         assert read == [late.address]
         for leader in (await home.open(), store):
             assert await sweep(leader, queue) == addresses_of([*backlog, late])
+
+    @pytest.mark.extended
+    async def test_a_census_skips_old_tombstones_but_no_late_or_expired_message(
+        self, store, queue, make, home, traffic
+    ):
+        queue = structs.replace(queue, settings=structs.replace(queue.settings, retention_ms=MINUTE_MS))
+        leader, late, waiting = traffic.watch(await home.open()), make.message(), []
+        for _ in range(10):
+            waiting += await traffic.step(waiting=1)
+            assert await recount(leader, queue) == waiting
+            await sweep(leader, queue)
+        await store.append(queue, [late])
+        await store.delete(queue, [waiting.pop(7)])
+        traffic.passed.clear()
+
+        assert await recount(leader, queue) == [late.address, *waiting]
+        assert sum(traffic.passed) < len(traffic.deleted) / 4
+        assert await recount(await home.open(), queue) == [late.address, *waiting]
 
     async def test_an_announced_late_write_is_found_at_once(self, store, queue, make, traffic) -> None:
         await traffic.step()

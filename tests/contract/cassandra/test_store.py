@@ -11,6 +11,7 @@ from cqs.store.cassandra import Options
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome
 from tests.contract.store.catalog_suite import CatalogContract
+from tests.contract.store.census_suite import CensusContract
 from tests.contract.store.dedup_suite import ClaimContract
 from tests.contract.store.home import Home, Maker, Store
 from tests.contract.store.leases_suite import LeaseContract, MoveContract
@@ -23,7 +24,14 @@ pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 
 
 class TestCassandraStore(
-    StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract, ShardContract, TopicContract
+    StoreContract,
+    LeaseContract,
+    MoveContract,
+    ClaimContract,
+    CatalogContract,
+    ShardContract,
+    CensusContract,
+    TopicContract,
 ):
     @pytest.fixture
     def home(self, keyspace: Options, clock: ManualClock) -> CassandraHome:

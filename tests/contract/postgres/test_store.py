@@ -4,6 +4,7 @@ import asyncio
 
 from cqs.store.postgres import store as store_module
 from tests.contract.store.catalog_suite import CatalogContract
+from tests.contract.store.census_suite import CensusContract
 from tests.contract.store.dedup_suite import LocalClaimContract
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, purged
 from tests.contract.store.leases_suite import LeaseContract, MoveContract
@@ -17,7 +18,14 @@ pytestmark = needs("pg_ctlcluster")
 
 
 class TestPostgresStore(
-    StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract, TopicContract
+    StoreContract,
+    LeaseContract,
+    MoveContract,
+    LocalClaimContract,
+    CatalogContract,
+    ShardContract,
+    CensusContract,
+    TopicContract,
 ):
     pass
 

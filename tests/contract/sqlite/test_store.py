@@ -9,6 +9,7 @@ import pytest
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite.home import SqliteHome
 from tests.contract.store.catalog_suite import CatalogContract
+from tests.contract.store.census_suite import CensusContract
 from tests.contract.store.dedup_suite import LocalClaimContract
 from tests.contract.store.home import WINDOW_MS
 from tests.contract.store.leases_suite import LeaseContract, MoveContract
@@ -18,7 +19,14 @@ from tests.contract.store.topics_suite import TopicContract, publish
 
 
 class TestSqliteStore(
-    StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract, TopicContract
+    StoreContract,
+    LeaseContract,
+    MoveContract,
+    LocalClaimContract,
+    CatalogContract,
+    ShardContract,
+    CensusContract,
+    TopicContract,
 ):
     @pytest.fixture
     def home(self, tmp_path: Path, clock: ManualClock) -> SqliteHome:
@@ -49,7 +57,7 @@ class TestSqliteStore(
 
 @pytest.mark.slow
 class TestSqliteStoreWithWriterProcess(
-    StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract
+    StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract, CensusContract
 ):
     @pytest.fixture
     def home(self, tmp_path: Path, clock: ManualClock) -> SqliteHome:

@@ -1,0 +1,31 @@
+"""A census, in a journal file as it was first written."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.census import build_census, decode_census
+from tests.unit.journal.bench import lines_of
+
+LINES = lines_of(Path(__file__).parent / "censuses" / "version-1.jsonl")
+SENT = [ids.parse(line.address) for line in LINES if line.event == "sent"]
+RECORDS = [line for line in LINES if line.census]
+
+
+def test_a_stored_census_keeps_its_shard_its_addresses_and_its_digests():
+    listed, repeated, empty = (decode_census(line.census) for line in RECORDS)
+    assert {(line.uid, line.generation, line.shard) for line in RECORDS} == {(7, 2, 1)}
+    assert [minute.list_addresses() for minute in listed.minutes] == [SENT[:2], SENT[2:]]
+    assert [minute.list_addresses() for minute in repeated.minutes] == [None, None]
+    digests = {minute.digest for minute in listed.minutes}
+    assert repeated == build_census(listed.read_ms, 0, ids.first_at(listed.read_ms), SENT, digests)
+    assert empty.minutes == []
+    assert [line.counted_ms for line in LINES if line.counted_ms] == [listed.read_ms]
+
+
+@pytest.mark.parametrize("change", [{"count": 3}, {"digest": "0"}, {"packed": "AAAA"}, {"packed": "A"}])
+def test_a_damaged_list_is_refused(change):
+    with pytest.raises(ValueError, match="addresses of a census"):
+        replace(decode_census(RECORDS[0].census).minutes[0], **change).list_addresses()

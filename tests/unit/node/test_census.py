@@ -1,0 +1,330 @@
+"""The census shows gone exactly what has left the store, soon, and at a bounded cost."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.census import MESSAGES_MAX, decode_census
+from cqs.cluster.cluster import build_standalone
+from cqs.errors import StoreUnavailable
+from cqs.journal.options import JournalOptions
+from cqs.message import Message
+from cqs.node import census, shard_census
+from cqs.queue import QueueName
+from cqs.service import queues
+from cqs.store.scans import StoreScans
+from cqs.testing.clock import ManualClock
+from cqs.testing.journal import JournalHere
+from cqs.topic import KEPT_ACCOUNT
+from cqs.util.failures import Failures
+from cqs.util.tasks import keep_running
+from tests.cluster import two_nodes
+from tests.engine import make_bench
+from tests.unit.journal.bench import lines_of
+
+
+class Journal(JournalHere):
+    dropped = 0
+
+
+class Watch:
+    """A node's census, and a reader that compares its records with a ledger of sends."""
+
+    def __init__(self, bench, journal, folder):
+        self.bench, self.journal, self.folder, self._read = bench, journal, folder, 0
+        self.recorder = census.CensusRecorder(bench.engine, journal)
+        self.sent, self.gone, self.seen, self.counted_ms = {}, set(), set(), 0
+
+    async def send(self, queue, count=1, *, by=None, addresses=()):
+        bench, now_ms = by or self.bench, self.bench.clock.now_ms()
+        addresses = addresses or bench.engine.addresses.take(count)
+        messages = [Message(address=one, body="x", sent_ms=now_ms) for one in addresses]
+        await bench.engine.coherence.write_path.append(queue, messages)
+        self.sent.setdefault((queue.uid, queue.generation, queue.shard), {}).update(dict.fromkeys(addresses, now_ms))
+        return addresses
+
+    async def step(self, after_ms=60_000):
+        self.bench.clock.advance_ms(after_ms)
+        await self.recorder.step()
+        return self.read()
+
+    def read(self):
+        """Judges the new records, and returns their lines."""
+        self.journal.flush()
+        lines = [line for path in sorted(self.folder.glob("*.jsonl*")) for line in lines_of(path)]
+        new, self._read = lines[self._read :], len(lines)
+        self.counted_ms = max([self.counted_ms, *(line.counted_ms for line in new)])
+        for line in (new := [line for line in new if line.census]):
+            record = decode_census(line.census)
+            listed = {one for minute in record.minutes for one in minute.list_addresses() or ()}
+            unlisted = {minute.from_ms // 60_000 for minute in record.minutes if not minute.packed}
+            start, end = ids.parse(record.start), ids.parse(record.end)
+            self.seen |= listed
+            for one, at_ms in self.sent.get((line.uid, line.generation, line.shard), {}).items():
+                if start <= one < end and at_ms < record.read_ms and ids.ms_of(one) // 60_000 not in unlisted:
+                    self.gone |= {one} - listed
+        return new
+
+    @asynccontextmanager
+    async def running(self, failures=None):
+        task = asyncio.create_task(keep_running(self.bench.clock, self.recorder.run, failures))
+        yield
+        task.cancel()
+        await asyncio.wait([task])
+
+    async def let_run(self, span_ms):
+        until_ms = self.bench.clock.now_ms() + span_ms
+        for _ in range(10_000):
+            if self.bench.clock.now_ms() >= until_ms:
+                return self.read()
+            await asyncio.sleep(0)
+        raise AssertionError("The loop has stopped.")
+
+
+@pytest.fixture
+def watch(tmp_path):
+    async def start(bench=None, clock=None, sample_every=1, **parts):
+        clock = bench.clock if bench else clock or ManualClock()
+        journal = Journal(JournalOptions(tmp_path, "a", sample_every=sample_every), clock, random.Random(1))
+        return Watch(bench or await make_bench(clock=clock, listener=journal, **parts), journal, tmp_path)
+
+    return start
+
+
+@pytest.fixture
+async def node(watch):
+    return await watch()
+
+
+@pytest.fixture
+async def queue(node):
+    return await node.bench.create("orders")
+
+
+@pytest.fixture
+def small_limits(monkeypatch):
+    monkeypatch.setattr(shard_census, "TURN_MESSAGES", 1_000)
+    monkeypatch.setattr(shard_census, "MESSAGES_MAX", 300)
+    monkeypatch.setattr(census, "ROUND_MESSAGES", 1_000)
+
+
+async def make_cluster(**options):
+    town, a, b, queue = await two_nodes(**options)
+    await town.pass_ms(4_000)
+    leader, other = sorted([a, b], key=lambda node: not node.engine.cluster.maintenance.is_held)
+    leader.engine.cluster.maintenance.hold_forever()
+    return town, leader, other, queue
+
+
+async def test_a_loss_behind_an_older_message_shows_in_every_shard_and_in_internal_queues(node, queue):
+    sharded = await node.bench.create("sharded", {"cqs:shards": "2"})
+    kept = await queues.create(node.bench.engine, QueueName(KEPT_ACCOUNT, "copies"), {}, {})
+    sent = [(one, await node.send(one, 3)) for one in (queue, kept, sharded, sharded.with_shard(1))]
+    await node.step()
+    assert (len(node.seen), node.gone) == (12, set())
+
+    for shard, addresses in sent:
+        await node.bench.store.delete(shard, addresses[1:2])
+    await node.step()
+
+    assert node.gone == {addresses[1] for _, addresses in sent}
+    assert node.counted_ms == node.bench.clock.now_ms()
+
+
+async def test_an_idle_queue_is_not_read_until_a_send_even_one_that_is_lost_at_once(node, queue):
+    await node.step()
+    await node.step()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node.bench.store, "scan", None)
+        assert await node.step() == []
+    assert node.counted_ms == node.bench.clock.now_ms()
+
+    await node.bench.store.delete(queue, lost := await node.send(queue))
+    await node.step()
+    assert node.gone == set(lost)
+
+
+async def test_a_loss_does_not_hide_behind_an_unchanged_digest(node, queue, monkeypatch):
+    monkeypatch.setattr(census, "REPEAT_BYTES", 1)
+    await node.send(queue, 200)
+    await node.step(1_000)
+    await node.bench.store.delete(queue, lost := await node.send(queue))
+    await node.step()
+    assert node.gone == set(lost)
+
+
+async def test_late_writes_and_a_clock_that_was_set_back_raise_no_alarm(node, queue):
+    late = node.bench.engine.addresses.take(1)
+    await node.step(7_200_000)
+    await node.send(queue, addresses=late)
+    node.bench.clock.advance_ms(-3_600_000)
+    early = await node.send(queue)
+    for after_ms in (0, 60_000, 60_000, 3_600_000):
+        await node.step(after_ms)
+    assert (node.seen, node.gone) == ({*late, *early}, set())
+
+
+async def test_a_pair_stays_behind_the_next_clock_and_still_covers_a_send(watch):
+    clock = ManualClock()
+    node = await watch(clock=clock, cluster=build_standalone(clock, election=SimpleNamespace(servers=())))
+    queue = await node.bench.create("orders")
+    await node.bench.store.delete(queue, lost := await node.send(queue))
+    await node.step(5_000)
+    assert not node.gone
+    assert node.counted_ms < ids.ms_of(lost[0])
+    await node.step()
+    assert node.gone == set(lost)
+
+
+async def test_a_purge_during_the_read_raises_no_alarm(node, queue):
+    await node.send(queue)
+    store, scan = node.bench.store, node.bench.store.scan
+
+    async def purge_and_scan(*args, **named):
+        assert await store.save(replace(queue, generation=1, version=queue.version + 1))
+        async for page in scan(*args, **named):
+            yield page
+
+    store.scan = purge_and_scan
+    assert await node.step() == []
+
+
+async def test_a_fifo_send_that_may_be_taken_back_is_not_counted(watch):
+    async def filter_confirmed(_, addresses):
+        return set(addresses[:1])
+
+    node = await watch(scans=StoreScans(filter_confirmed=filter_confirmed))
+    await node.bench.send(await node.bench.create("orders.fifo"), "confirmed", "not")
+    await node.step()
+    assert len(node.seen) == 1
+
+
+async def test_a_sampled_journal_counts_its_sample(watch):
+    node = await watch(sample_every=4)
+    sent = await node.send(await node.bench.create("orders"), 40)
+    await node.step()
+    assert set() < node.seen == set(node.journal.sample(sent)) < set(sent)
+
+
+@pytest.mark.usefixtures("small_limits")
+async def test_a_backlog_takes_several_rounds_and_delays_no_small_queue(node, queue):
+    small = await node.bench.create("small")
+    backlog, few = await node.send(queue, 2_500), await node.send(small, 2)
+    await node.bench.store.delete(queue, lost := backlog[::301])
+    await node.step()
+    await node.bench.store.delete(small, few[1:])
+    await node.step()
+    assert (few[1] in node.gone, lost[-1] in node.gone, node.counted_ms) == (True, False, 0)
+
+    await node.step()
+    assert node.gone == {*lost, few[1]}
+    assert node.counted_ms == node.bench.clock.now_ms() - 120_000
+
+
+@pytest.mark.usefixtures("small_limits")
+async def test_a_pass_whose_records_may_have_been_dropped_counts_for_nothing(node, queue):
+    await node.send(queue, 1_500)
+    await node.step()
+    node.journal.dropped = 1
+    await node.step()
+    assert (len(node.seen), node.counted_ms) == (1_500, 0)
+    await node.step()
+    await node.step()
+    assert node.counted_ms
+
+
+async def test_a_backlog_at_rest_is_seldom_recorded_and_more_seldom_listed(node, queue, monkeypatch):
+    monkeypatch.setattr(census, "REPEAT_BYTES", 100)
+    monkeypatch.setattr(shard_census, "LIST_EVERY", 3)
+    sent = await node.send(queue, 200)
+    await node.step(180_000)
+    await node.step()
+    records = [decode_census(line.census) for _ in range(12) for line in await node.step()]
+    assert [bool(record.minutes[0].packed) for record in records] == [False, False, True]
+
+    await node.bench.store.delete(queue, [sent[7]])
+    await node.step()
+    assert node.gone == {sent[7]}
+
+
+async def test_nothing_is_claimed_until_every_queue_has_been_read(node, monkeypatch):
+    monkeypatch.setattr(census, "ROUND_SHARDS", 2)
+    for name in "abc":
+        await node.bench.create(name)
+    assert (len(await node.step()), node.counted_ms) == (2, 0)
+    await node.step()
+    assert node.counted_ms
+
+
+async def test_a_census_soon_follows_a_start_and_dropped_events(node, queue):
+    await node.send(queue)
+    async with node.running():
+        assert await node.let_run(3_000)
+        assert not await node.let_run(10_000)
+        node.journal.dropped = 1
+        assert await node.let_run(4_000)
+
+
+async def test_a_failing_census_claims_nothing_and_degrades_the_node_until_it_works(node, queue):
+    failures = Failures(node.bench.clock.monotonic_s)
+    node.bench.store.fail("find", StoreUnavailable("away"), times=3)
+    async with node.running(failures):
+        assert not await node.let_run(150_000)
+        assert (list(failures.list_troubles()), node.counted_ms) == (["census"], 0)
+        assert await node.let_run(60_000)
+        assert not failures.list_troubles()
+
+
+@pytest.mark.parametrize("is_marked", [True, False])
+async def test_in_a_cluster_one_node_counts_what_another_has_sent(watch, monkeypatch, is_marked):
+    town, leader, other, queue = await make_cluster()
+    node = await watch(leader)
+    for _ in range(12):
+        await node.step()
+    if is_marked:
+        monkeypatch.setattr(census, "IDLE_SHARDS", 0)
+    else:
+        other.engine.coherence.activity.mark = lambda _: asyncio.sleep(0)
+    kept, lost = await node.send(queue, 2, by=other)
+    await town.store.delete(queue, [lost])
+    await node.step()
+    assert (node.seen, node.gone) == ({kept}, {lost})
+
+
+async def test_the_death_of_a_node_has_everything_listed_again(watch, monkeypatch):
+    monkeypatch.setattr(census, "REPEAT_BYTES", 1)
+    town, leader, other, queue = await make_cluster()
+    node = await watch(leader)
+    sent = await node.send(queue, 200)
+    for _ in range(4):
+        await node.step()
+    await town.kill(other.engine.cluster.name)
+    leader.engine.cluster.maintenance.hold_forever()
+    for expected in (sent, sent, []):
+        node.seen.clear()
+        await node.step()
+        assert node.seen == set(expected)
+
+
+@pytest.mark.parametrize("datacenters", [("", ""), ("dc1", "dc2")])
+async def test_nothing_is_counted_by_other_nodes_or_with_two_data_centres(watch, datacenters):
+    _, leader, other, _ = await make_cluster(datacenters=datacenters)
+    node = await watch(leader if datacenters[0] else other)
+    assert (await node.step(0), node.counted_ms) == ([], 0)
+
+
+@pytest.mark.parametrize("span_ms", [1, 200_000, 50_000_000])
+def test_the_records_of_a_range_cover_it_and_are_bounded(span_ms):
+    rng, end = random.Random(1), ids.first_at(span_ms)
+    addresses = sorted(rng.randrange(end) for _ in range(5_000))
+    parts = list(shard_census.split_range(0, end, addresses))
+    assert [*(start for start, _, _ in parts), end] == [0, *(stop for _, stop, _ in parts)]
+    assert [one for start, stop, part in parts for one in part if start <= one < stop] == addresses
+    assert max(len(part) for _, _, part in parts) <= MESSAGES_MAX
