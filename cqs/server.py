@@ -241,6 +241,8 @@ class _Pair:
     is_starting: bool = True
     """Whether the server has not been a standby yet. Until then its operator is still watching, and a wrong setting may
     end it."""
+    has_intents: bool = False
+    """Whether the last term, of this process or a killed one, left intents open in the journal."""
     is_declared: bool = False
     refused: list[str] = field(default_factory=list)
     """Why declared queues or topics were not applied."""
@@ -283,6 +285,8 @@ class _Server:
             own.append(keep_running(self.engine.clock, census.run, self.engine.background.failures))
             record_faults = partial(self.engine.coherence.faults.run, self.backend.poll_failure)
             own.append(keep_running(self.engine.clock, record_faults))
+        if settler := self.engine.coherence.intents.settler:
+            own.append(keep_running(self.engine.clock, settler.run))
         return [*build_loops(self.engine), *own]
 
 
@@ -322,6 +326,12 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
     from cqs.runtime.gateway import Gateway
 
     loaded, gateway = process.loaded, Gateway(process.loaded.config, backend, election, process.certificate)
+    changes = ChangeCopier(resolve_data_dir(loaded.config.storage) / FOLDER, backend.borrow_changes)
+    pair = _Pair(election, gateway, changes)
+
+    async def join() -> None:
+        port = process.sockets[0].getsockname()[1]
+        pair.has_intents = await standby.join(loaded, backend, election, port, gateway.peer_key)
 
     async def announce_stop() -> None:
         await process.stop.requested.wait()
@@ -329,17 +339,15 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
 
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(election.close)
-        port = process.sockets[0].getsockname()[1]
-        if await process.stop.interrupts(standby.join(loaded, backend, election, port, gateway.peer_key)):
+        if await process.stop.interrupts(join()):
             return 0
         await gateway.start(process.sockets)
         wiring.watch_uploader(gateway.engine.metrics, process.uploader)
         gateway.engine.metrics.watch(UNRESOLVED_NAMES, lambda: len(RESOLVER.list_failures()))
         stack.push_async_callback(gateway.stop)
-        changes = ChangeCopier(resolve_data_dir(loaded.config.storage) / FOLDER, backend.borrow_changes)
         for work in (announce_stop(), keep_running(SystemClock(), changes.run)):
             stack.callback(asyncio.create_task(work).cancel)
-        code = await _serve_terms(process, backend, _Pair(election, gateway, changes))
+        code = await _serve_terms(process, backend, pair)
         gateway.announce_stop()
         stack.callback(asyncio.create_task(election.win()).cancel)  # It only sees who does.
         await gateway.linger()
@@ -380,7 +388,7 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     banner = wiring.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))
     _log.info("standing_by", reason=gateway.refuse())
-    await standby.wait_for_term(config, backend, pair.election, find_trouble)
+    await standby.wait_for_term(config, backend, pair.election, find_trouble, has_intents=pair.has_intents)
 
 
 async def _serve_term(process: _Process, backend: Backend, pair: _Pair) -> int:
@@ -529,6 +537,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
+        if pair is not None and (settler := engine.coherence.intents.settler):
+            pair.has_intents = not settler.is_done
         await runs.end()
         await auth.credentials.usage.save()
     finally:

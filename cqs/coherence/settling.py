@@ -10,7 +10,9 @@ read once more after LATE_MS_MAX, and only that read is recorded:
                              the delete arrives
                              has no m ────────────► "absent": m has ended  m is gone, and reported as lost
 
-A local store takes no write of an earlier process once it is open, so their intents need no second read.
+A delete that has reached one replica may spread hours later, so that read asks all of them. If one does not answer,
+the intent stays unread. A local store takes no write of an earlier process once it is open, so their intents need
+no second read.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ import structlog
 from msgspec.structs import replace
 
 from cqs.clock import Clock
-from cqs.errors import CqsError
+from cqs.errors import CqsError, StoreUnavailable
 from cqs.intent import Found, Intent, IntentLog, Write
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
@@ -105,9 +107,10 @@ class Settler:
     async def _settle(self, intent: Intent, is_final: bool) -> list[Intent]:
         """Records what can't change any more, and returns the rest. What is damaged stays unread."""
         try:
-            parts = await self._read(intent)
+            parts = await self._read(intent, is_final)
         except (Damaged, Unreadable):
             return []
+        parts.pop(Found.UNREAD, None)
         left = []
         for found, part in parts.items():
             if is_final or found is (Found.STORED if intent.write is Write.ADD else Found.ABSENT):
@@ -116,7 +119,7 @@ class Settler:
                 left.append(part)
         return left
 
-    async def _read(self, intent: Intent) -> dict[Found, Intent]:
+    async def _read(self, intent: Intent, is_final: bool) -> dict[Found, Intent]:
         """Splits the intent by what the store has. The rows that a purge has left behind do not count."""
         queue = await find_generation(self._store, intent.queue)
         if queue is None or intent.write is Write.PURGE:
@@ -124,7 +127,13 @@ class Settler:
         stored = await self._store.filter_stored(queue, intent.addresses)
         if stored and intent.write is Write.ADD and queue.settings.is_fifo:
             stored = await self._scans.filter_confirmed(queue, sorted(stored))  # A retry may roll the others back.
-        parts = {Found.STORED: stored, Found.ABSENT: set(intent.addresses) - stored}
+        found_stored = Found.STORED
+        if stored and intent.write is not Write.ADD and is_final:
+            try:
+                stored = await self._scans.filter_on_all_replicas(queue, sorted(stored))
+            except StoreUnavailable:
+                found_stored = Found.UNREAD
+        parts = {found_stored: stored, Found.ABSENT: set(intent.addresses) - stored}
         return {found: _select(intent, addresses) for found, addresses in parts.items() if addresses}
 
 
@@ -138,5 +147,9 @@ async def find_generation(store: Store, queue: Queue) -> Queue | None:
 
 def _select(intent: Intent, addresses: Collection[int]) -> Intent:
     chosen = [address in addresses for address in intent.addresses]
-    old, new = (list(compress(column, chosen)) for column in (intent.addresses, intent.to_addresses))
-    return replace(intent, addresses=old, to_addresses=new)
+    return replace(
+        intent,
+        addresses=list(compress(intent.addresses, chosen)),
+        to_addresses=list(compress(intent.to_addresses, chosen)),
+        message_ids=list(compress(intent.message_ids, chosen)),
+    )

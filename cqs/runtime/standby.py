@@ -18,7 +18,8 @@ import structlog
 
 from cqs import __version__, features
 from cqs.api.forwarding.handshake import seal_key
-from cqs.clock import SystemClock
+from cqs.clock import Clock, SystemClock
+from cqs.coherence.settling import Settler
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Identities, Mode
@@ -27,7 +28,8 @@ from cqs.runtime.sealing import require_encryption
 from cqs.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
-from cqs.store.interface import PairServer
+from cqs.store.interface import PairServer, Store
+from cqs.store.scans import StoreScans
 from cqs.util.tasks import report_failure
 
 REHEARSE_S, RETRY_S = 15.0, 1.0
@@ -44,13 +46,14 @@ _MODES: list[str] = list(Mode)
 _log = structlog.get_logger("cqs.server")
 
 
-async def join(loaded: Loaded[Config], backend: Backend, election: Election, port: int, peer_key: bytes) -> None:
-    """Checks this server's settings, joins the election, and compares the settings with the other servers'. Raises
-    ConfigError, CannotStart, StoreUnavailable."""
-    config = loaded.config
+async def join(loaded: Loaded[Config], backend: Backend, election: Election, port: int, peer_key: bytes) -> bool:
+    """Checks this server's settings, joins the election, and compares the settings with the other servers'. Returns
+    whether the journal has open intents. Raises ConfigError, CannotStart, StoreUnavailable."""
+    config, has_intents = loaded.config, False
     if (journal := wiring.build_journal(config, SystemClock())) is not None:
         # Also ends the gap that a kill has left, which would void every audit until this server is next active.
         await journal.open()
+        has_intents = bool(journal.take_orphans())
         await journal.close()
     await _rehearse_parts(config)
     stored = (await backend.read_catalog()).identities
@@ -75,17 +78,51 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
         _check_settings(config, other)
     if config.security.is_encrypt_messages and not stored.data_keys:
         await require_encryption(backend)  # Now, so that no takeover is refused.
+    return has_intents
 
 
-async def wait_for_term(config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str]) -> None:
+async def wait_for_term(
+    config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str], *, has_intents: bool
+) -> None:
     """Rehearses until the election is won. `find_trouble` returns any further problem to report to the other
-    servers."""
-    rehearsing = asyncio.create_task(_keep_rehearsing(config, backend, election, find_trouble))
+    servers. With `has_intents`, it settles those that this server's last term left open."""
+    tasks = [asyncio.create_task(_keep_rehearsing(config, backend, election, find_trouble))]
+    if has_intents:
+        tasks.append(asyncio.create_task(_keep_settling(config, backend)))
     try:
         await election.win()
     finally:
-        rehearsing.cancel()
-        await asyncio.wait((rehearsing,))
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+
+
+async def _keep_settling(config: Config, backend: Backend) -> None:
+    """Settles the journal's open intents, which the active server can't see. If a term begins first, that does it."""
+    while True:
+        try:
+            async with backend.borrow_store() as store:
+                return await _settle(config, store, backend.shared_clock or SystemClock())
+        except Exception as error:
+            _log.debug("settling_postponed", reason=report_failure(error))
+        await asyncio.sleep(REHEARSE_S)
+
+
+async def _settle(config: Config, store: Store, clock: Clock) -> None:
+    journal = wiring.build_journal(config, clock)
+    assert journal is not None
+    settler = Settler(journal, clock, store, StoreScans(), is_local=False)  # The last term may not be fenced off yet.
+    try:
+        await journal.open()
+        while not settler.is_done:
+            await settler.step()
+            await asyncio.sleep(RETRY_S)
+    finally:
+        closing = asyncio.create_task(journal.close())
+        try:
+            await asyncio.shield(closing)
+        finally:
+            await closing  # Also if a term begins just now, which opens the journal again.
 
 
 async def _keep_rehearsing(

@@ -267,7 +267,8 @@ async def engine_of(
         registry=registry,
         waiters=waiters,
         receipts=Receipts(await store.secret()),
-        listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners]),
+        listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners], journal),
+        intent_log=journal,
         metrics=metrics,
         cluster=cluster,
         scans=backend.build_scans(),
@@ -336,8 +337,8 @@ def build_webhook_client(config: Config) -> WebhookClient:
     return WebhookClient(build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
 
 
-def _combine(listeners: list[EventListener]) -> EventListener:
-    return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners)
+def _combine(listeners: list[EventListener], journal: Journal | None) -> EventListener:
+    return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners, intent_log=journal)
 
 
 def build_origins(config: Config) -> Origins:

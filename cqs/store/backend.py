@@ -198,6 +198,11 @@ class Backend(ABC):
         """Opens the shared change log for a command. Yields None if each server has its own."""
         yield None
 
+    @asynccontextmanager
+    async def borrow_store(self) -> AsyncIterator[Store]:
+        """Yields a store from which a standby can read. Raises StoreUnavailable, OutcomeUnknown."""
+        yield self.store
+
     async def read_key_samples(self) -> dict[str, bytes]:
         """Returns, by the name of each running server, something that its master key has encrypted. Raises
         StoreUnavailable."""

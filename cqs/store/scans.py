@@ -57,6 +57,8 @@ class StoreScans:
     others."""
     incremental_scan: DeepScan | None = None
     """A deep scan that may leave out what this node's earlier ones have found. None = the store has no such scan."""
+    filter_on_all_replicas: Callable[[Queue, Sequence[int]], Awaitable[set[int]]] = _confirm_all
+    """Returns which of these stored messages no replica has deleted. Raises StoreUnavailable unless all answer."""
     scan_acknowledged: Callable[[Queue, int, int], AsyncIterator[list[Stored]]] | None = None
     """Yields the messages between two addresses in order, among them all that this data centre has acknowledged, even
     if they were late or have expired. None = the ordinary scan does that."""

@@ -14,6 +14,7 @@ from cqs.errors import CqsError
 from cqs.store.backend import Backend, Catalogued, Gauges, Health, Peers
 from cqs.store.cassandra import checks, probe, repair_history, schema
 from cqs.store.cassandra.coordination import CassandraCoordination
+from cqs.store.cassandra.driver.connect import REPLICAS
 from cqs.store.cassandra.global_store import CassandraGlobalStore
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
@@ -82,12 +83,13 @@ class CassandraBackend(Backend):
         await schema.raise_version(self.store.session, version)
 
     def build_scans(self) -> StoreScans:
-        takeovers = self.store.takeovers
+        takeovers, messages = self.store.takeovers, self.store.messages
         return StoreScans(
             self.store.deep_scan,
             filter_confirmed=takeovers.certain,
             read_underreplicated=takeovers.seek,
             incremental_scan=self.store.incremental_scan,
+            filter_on_all_replicas=lambda queue, addresses: messages.existing(queue.storage_id, addresses, REPLICAS),
             scan_acknowledged=self.store.scanner.scan_acknowledged,
         )
 

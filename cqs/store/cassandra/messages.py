@@ -116,9 +116,9 @@ class Messages:
         messages = {address: _decode(storage_id, address, columns, self.damage) for address, columns in found.items()}
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
-    async def existing(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
+    async def existing(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> set[int]:
         """Returns the addresses whose messages exist, without reading their bodies."""
-        return set(await self._at(cql.FIND_STORED, storage_id, addresses))
+        return set(await self._at(cql.FIND_STORED, storage_id, addresses, profile))
 
     async def confirmed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
         """Returns the addresses whose messages are confirmed as stored, even if they have been deleted since."""
@@ -129,11 +129,13 @@ class Messages:
         found = await self._at(cql.FIND_STORED, storage_id, addresses)
         return [to_stored(address, found[address]) for address in addresses if address in found]
 
-    async def _at(self, statement: Statement, storage_id: int, addresses: Sequence[int]) -> dict[int, Row]:
+    async def _at(
+        self, statement: Statement, storage_id: int, addresses: Sequence[int], profile: str = PLAIN
+    ) -> dict[int, Row]:
         asked = [(row, part) for row, some in by_row(set(addresses)).items() for part in cql.split_keys(some)]
         answers = await asyncio.gather(
             *[
-                self._session.read(statement, (storage_id, row, [split_address(address) for address in some]))
+                self._session.read(statement, (storage_id, row, [split_address(address) for address in some]), profile)
                 for row, some in asked
             ]
         )

@@ -68,11 +68,16 @@ class PostgresBackend(Backend):
         async with self._connect() as connection:
             if not await schema.has_tables(connection, self._database.schema):
                 raise StoreUnavailable(f"The tables of {self.location} are gone.")
+        async with self.borrow_store() as store:
+            return await PostgresIdentities(store.pool).identities()
+
+    @asynccontextmanager
+    async def borrow_store(self) -> AsyncIterator[PostgresStore]:
         store = PostgresStore(self._database, Term(0), self._clock)
         try:
             await store.rehearse()
             self.mark.confirm(await store.secret())
-            return await PostgresIdentities(store.pool).identities()
+            yield store
         finally:
             await store.close()
 
