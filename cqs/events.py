@@ -245,7 +245,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive: what the store holds of this shard, as a `cqs.census.Census`."""
     counted_ms: int = 0
     """alive, without a queue: all queues have been counted. If a message left a queue's present generation before this
-    time, an earlier census shows it gone."""
+    time, an earlier census shows it gone. Only a later one may show a message that was stored over a minute late, or
+    whose queue a node failed to mark as sent to (`cqs.node.census`)."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -86,8 +86,9 @@ class CensusRecorder:
         counted. Never raises."""
         if not self._is_counting:
             self._journal.take_sent_to()
-            for subject in ("", *self._shards):
-                report_success(subject)
+            report_success()
+            for storage_id in self._shards:
+                report_success(storage_id)
             self._shards, self._unseen, self._watched_ms = {}, {}, 0
             return
         self._notice_gap()
