@@ -3,7 +3,7 @@
 It is a file in /dev/shm. So it outlives both processes, and a hung disk can't block the event loop that writes to it.
 Without room there it has no name, and lasts while either process does.
 
-    │ header │ ring:  … free … tail ── records ──► head … free … │ checkpoint │ checkpoint │
+    │ header │ ring:  … free … tail ── records ──► head … free … │ checkpoints │
 
 Positions count the bytes since the start. Every change takes effect by one word of the header, which is written last,
 so a kill leaves it whole or absent. Living processes tell each other positions over their socket, since another core
@@ -32,7 +32,6 @@ _SHARE = 8
 _PREFIX = "cqs-journal-1."
 """The number is the version of the layout, of the records and of the checkpoint."""
 _HEADER_BYTES = 4_096
-_CHECKPOINT_BYTES_MAX = 1 << 28
 _SIZE, _HEAD, _CHECKPOINT = range(3)
 
 
@@ -101,20 +100,19 @@ class Spool:
         return first + self._map[_HEADER_BYTES : _HEADER_BYTES + size - len(first)]
 
     def save_checkpoint(self, data: bytes) -> None:
-        """Replaces the checkpoint, by writing to the slot that is not in use. Without room, it leaves none."""
-        slot, size = 1 - self.words[_CHECKPOINT] % 2, 0
+        """Replaces the checkpoint. The new one lies before the old one if it fits there, and else after it. Without
+        room, it leaves none."""
+        old_at, old_size = divmod(self.words[_CHECKPOINT], 1 << 32)
+        at, size = 0 if len(data) <= old_at else old_at + old_size, 0
         with suppress(OSError):
-            if os.pwrite(self.fd, data[:_CHECKPOINT_BYTES_MAX], self._locate(slot)) == len(data):
+            if os.pwrite(self.fd, data, len(self._map) + at) == len(data):
                 size = len(data)
-        self.words[_CHECKPOINT] = size * 2 + slot
+        self.words[_CHECKPOINT] = at << 32 | size
 
     def load_checkpoint(self) -> bytes:
         """Returns the checkpoint, or b"" if there is none."""
-        size, slot = divmod(self.words[_CHECKPOINT], 2)
-        return os.pread(self.fd, size, self._locate(slot))
-
-    def _locate(self, slot: int) -> int:
-        return len(self._map) + slot * _CHECKPOINT_BYTES_MAX
+        at, size = divmod(self.words[_CHECKPOINT], 1 << 32)
+        return os.pread(self.fd, size, len(self._map) + at)
 
     def close(self) -> None:
         """Lets go of the memory and the lock. Idempotent."""

@@ -8,6 +8,7 @@ the files that it wrote while it was active.
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -88,7 +89,7 @@ class Uploader:
         try:
             self._child = child = Child(
                 "cqs.journal.uploading",
-                [str(self._folder), self._url],
+                [str(self._folder), self._url, str(os.getpid())],
                 on_frame=lambda data: self._note(msgspec.json.decode(data, type=Backlog)),
                 ended=ended.put_nowait,
             )

@@ -1,5 +1,5 @@
 """Runs the process that uploads journal files to the archive, a bucket or shared directory. `cqs.journal.uploader`
-starts it as `python -m cqs.journal.uploading SOCKET FOLDER URL`.
+starts it as `python -m cqs.journal.uploading SOCKET FOLDER URL SERVER_PID`.
 
 It puts every finished file of the folder into the archive, whoever wrote it, and then marks it as uploaded. If it dies
 between the two, the file is uploaded again. Workers share a folder, so each locks the file that it uploads.
@@ -10,7 +10,6 @@ through for GIVE_UP_S, even in the middle of a call.
 
 from __future__ import annotations
 
-import os
 import signal
 import socket
 import sys
@@ -89,10 +88,10 @@ def _upload(path: Path, archive: Archive, clock: Clock) -> bool:
     return True
 
 
-def serve(link: socket.socket, folder: Path, archive: Archive, clock: Clock) -> None:
+def serve(link: socket.socket, folder: Path, archive: Archive, clock: Clock, server_pid: int) -> None:
     """Uploads files as they are finished, and reports the backlog. Returns when the server has stopped and nothing
     waits."""
-    stopping, server_pid = threading.Event(), os.getppid()
+    stopping = threading.Event()
     threading.Thread(target=_wait_for_stop, args=(link, stopping), daemon=True).start()
     backlog = Backlog()
 
@@ -135,7 +134,7 @@ def _wait_for_stop(link: socket.socket, stopping: threading.Event) -> None:
 def main() -> None:
     """Runs the process."""
     link = socket.socket(fileno=int(sys.argv[1]))
-    serve(link, Path(sys.argv[2]), open_archive(sys.argv[3]), SystemClock())
+    serve(link, Path(sys.argv[2]), open_archive(sys.argv[3]), SystemClock(), int(sys.argv[4]))
     link.detach()  # The exit closes it. Any earlier, and the server would kill this process and lose its exit code.
 
 

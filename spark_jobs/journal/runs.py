@@ -1,5 +1,5 @@
 """Matches journals with the runs of servers, so that the audit notices a run whose journal is missing. A run is the
-time for which one server process serves (`cqs.runs`). An incarnation is the journal that a server's recorder process
+time for which one server process serves (`cqs.runs`). An incarnation is the journal that a server
 writes from its start to its end.
 
 An incarnation names its run, unless an older version wrote it or it died at once. Then it is matched by node name and
@@ -20,7 +20,7 @@ Place = tuple[str, str]
 
 
 class Incarnation(NamedTuple):
-    """Describes the journal that one recorder wrote from its start to its end. It `is_empty` if the server itself
+    """Describes the journal that one server wrote from its start to its end. It `is_empty` if the server itself
     logged nothing."""
 
     node: str
@@ -33,7 +33,7 @@ class Incarnation(NamedTuple):
 
 
 def match_runs(incarnations: Mapping[Place, Incarnation], runs: Mapping[str, Run]) -> dict[Place, Run]:
-    """Returns the run of each incarnation, where it is known. A run has several if its recorder was started again."""
+    """Returns the run of each incarnation, where it is known. A run has several if a recorder could not resume."""
     found = {place: runs[one.run] for place, one in incarnations.items() if one.run in runs}
     taken = {run.id for run in found.values()}
     for place, one in sorted(item for item in incarnations.items() if not item[1].run):

@@ -15,6 +15,8 @@ import pytest
 
 from cqs.clock import SystemClock
 from cqs.events import EventName, Line
+from cqs.ids import texts_of
+from cqs.intent import Intent, Write
 from cqs.journal import recorder_process, spool
 from cqs.journal.files import find_files
 from cqs.journal.journal import Journal
@@ -217,3 +219,45 @@ async def test_a_journal_that_can_not_be_written_says_so_until_it_can(tmp_path: 
     os.unlink(tmp_path)
 
     await until(lambda: journal.trouble == "", _WITHIN_S)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_shared_memory", [True, False])
+async def test_recorders_that_are_killed_under_load_lose_and_repeat_nothing(tmp_path, monkeypatch, has_shared_memory):
+    monkeypatch.setattr(recorder_process, "RESTART_S", 0.0)
+    monkeypatch.setattr(spool, "RING_BYTES_MAX", spool.RING_BYTES_MIN)
+    if not has_shared_memory:
+        monkeypatch.setattr(spool, "FOLDER", tmp_path / "missing")
+    journal = Journal(JournalOptions(tmp_path, "api-1", file_bytes_max=100_000), SystemClock())
+    await journal.open()
+    journal.begin([Intent(Write.ADD, QUEUE, [1], 5)])
+    ring = journal.buffer.spool
+    for first in range(0, 120_000, 30_000):
+        before, killed = ring.head, pid_of(journal)
+        journal.deleted(QUEUE, range((1 << 120) + first, (1 << 120) + first + 30_000))
+        await until(lambda: ring.taken > before, _WITHIN_S)  # noqa: B023
+        os.kill(killed, signal.SIGKILL)
+        await until(lambda: journal.recorder.pid not in (None, killed), _WITHIN_S)  # noqa: B023
+    await journal.close()
+
+    told = [line for lines in lines_in(tmp_path) for line in lines]
+    assert [line.number for line in told] == list(range(1, len(told) + 1))
+    assert [line.address for line in told if line.address] == texts_of([*range(1 << 120, (1 << 120) + 120_000), 1])
+    assert told[-1].is_last
+
+
+@pytest.mark.extended
+async def test_a_worker_completes_the_file_of_one_that_was_killed_with_its_recorder(journal: Journal, tmp_path: Path):
+    (tmp_path / "data").mkdir()
+    server = ServerProcess(tmp_path / "data", "--journal", "full", "--journal-dir", str(tmp_path))
+    server.start()
+    [recorder] = recorders_of(server)
+    os.kill(recorder, signal.SIGSTOP)
+    play(server, 3)
+
+    server.kill()
+    os.kill(recorder, signal.SIGKILL)
+
+    await until(lambda: [file.is_finished for file in find_files(tmp_path)] == [False, True], _WITHIN_S)
+    closed = lines_in(tmp_path)[1][-1]
+    assert (closed.is_recovered, closed.counts["sent"], closed.counts["deleted"]) == (True, 3, 3)

@@ -18,7 +18,6 @@ from tests.waiting import wait_until
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended
 WRITTEN_S_MAX = 240
-"""The recorder runs in idle time, of which a busy machine has little."""
 
 
 def journaling(folder):

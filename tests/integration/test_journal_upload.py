@@ -15,7 +15,7 @@ from tests.integration.process import serving
 from tests.integration.test_pair import KEY, run, until_active
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
-from tests.processes import children_of
+from tests.processes import children_of, runs
 from tests.s3_server import serve_s3
 from tests.waiting import wait_until
 
@@ -87,10 +87,27 @@ def test_a_killed_uploader_is_replaced_and_a_killed_server_s_file_arrives(settin
         os.kill(find_child(server, "uploading"), signal.SIGKILL)
         wait_until(lambda: set(children_of(server.process.pid)) - before)
         send(server)
-        wait_until(lambda: b'"sent"' in find_files(tmp_path / "data/journal")[0].path.read_bytes())
         server.stop(signal.SIGKILL)
 
-    assert (len(read_events(archive, "sent")), read_events(archive, "closed")) == (1, [])
+    assert (len(read_events(archive, "sent")), read_events(archive, "closed")[0].is_recovered) == (1, True)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("number", [signal.SIGCONT, signal.SIGKILL], ids=["late", "killed"])
+def test_the_uploader_of_a_killed_server_waits_for_its_recorder_or_stands_in(settings, archive, number):
+    archive.mkdir()
+    with serving(**settings) as server:
+        recorder, uploader = find_child(server, "recording"), find_child(server, "uploading")
+        os.kill(recorder, signal.SIGSTOP)
+        try:
+            send(server, 3)
+            server.process.kill()
+            wait_until(lambda: re.search(rf"-> FLOCK.* {uploader} ", Path("/proc/locks").read_text()))
+        finally:
+            os.kill(recorder, number)
+        wait_until(lambda: not runs(uploader))
+
+    assert (len(read_events(archive, "sent")), read_events(archive, "closed")[0].is_recovered) == (3, True)
 
 
 @pytest.mark.extended

@@ -2,7 +2,7 @@
 
     0 ── calm ── 0.3 ── no consumers ── 0.45 FLUSHALL, drain ── 0.55 ── FAULTS, one by one ── 0.75 ── calm ── 1
 
-No API node is restarted: that would hide its growth, and a kill leaves a gap in the journal.
+No API node is restarted: that would hide its growth.
 """
 
 from __future__ import annotations

@@ -22,7 +22,6 @@ from spark_jobs.checks.verdict import State
 from spark_jobs.checks.window import format_utc
 from spark_jobs.common.arguments import remove_passwords
 from spark_jobs.common.errors import NoStore, StoreInUse
-from spark_jobs.journal.integrity import GapKind
 from spark_jobs.stores import live, postgres
 from spark_jobs.stores.postgres import Schema, read_batches, read_postgres
 from tests.contract.postgres.home import PostgresHome
@@ -206,4 +205,4 @@ def test_pair_is_audited_through_a_hand_over_and_a_kill(spark, host, tmp_path):
 
     found = audit()
     assert (found.verdict.state, list_findings(found)) == (State.VIOLATED, [("lost", last)]), "sent after the kill"
-    assert [gap.kind for gap in found.integrity.gaps] == [GapKind.NO_END]
+    assert found.integrity.gaps == []

@@ -28,9 +28,12 @@ from cqs.journal.options import JournalOptions
 from cqs.journal.reader import text_of_file
 from cqs.journal.recorder import Recorder
 from cqs.journal.recovery import delete_stale_spools, recover
+from cqs.message import Message
+from cqs.receipt import Receipt
 from cqs.testing.clock import ManualClock
 from tests.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
+from tests.unit.journal.test_journal import receive_of
 
 NAME = "0123456789abc"
 DEAD_LETTERS = replace(QUEUE, name="dead", uid=8, shard=2)
@@ -84,7 +87,7 @@ def check_whole(folder: Path) -> None:
 
 
 def leave_killed(folder: Path, **options) -> None:
-    """Leaves three deletes and three open intents, of which the recorder has seen one each."""
+    """Leaves three deletes and three open intents, of which the recorder has seen one each, and other events."""
     server = Server(folder, **options)
     server.journal.begin([Intent(Write.ADD, DEAD_LETTERS, [9], 5, message_ids=["id"])])
     server.journal.begin(ended := [Intent(Write.DELETE, QUEUE, [1, 2, 3], 5)])
@@ -92,6 +95,11 @@ def leave_killed(folder: Path, **options) -> None:
     server.flush()
     server.journal.deleted(QUEUE, [2, 3])
     server.journal.end(ended)
+    message = Message(address=1 << 120, body="hello", sent_ms=4, group="g")
+    server.journal.sent(QUEUE, [message])
+    server.journal.received(QUEUE, [receive_of(message)], is_from_store=False, receiver_id="r")
+    server.journal.hidden(QUEUE, Receipt(message.address, QUEUE.uid, 3, 7), 99)
+    server.journal.moved(QUEUE, DEAD_LETTERS, [(5, message)])
     server.journal.begin([Intent(Write.MOVE, QUEUE, [4], 6, DEAD_LETTERS, [9]), Intent(Write.PURGE, QUEUE, [], 7)])
     server.die()
 

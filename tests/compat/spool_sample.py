@@ -1,0 +1,32 @@
+"""Records what a killed server leaves: `python -m tests.compat.spool_sample tests/compat/spools/version-N`.
+
+shm/          its spool, compressed
+killed/       its journal at the kill
+recovered/    the same journal after a recovery, with the open intents
+"""
+
+from __future__ import annotations
+
+import gzip
+import os
+import shutil
+import sys
+from pathlib import Path
+
+from cqs.journal import spool
+from cqs.journal.recovery import recover
+from cqs.testing.clock import ManualClock
+from tests.unit.journal.test_recovery import NAME, leave_killed
+
+
+def main() -> None:
+    Path(sys.argv[1], "shm").mkdir(parents=True)
+    os.chdir(sys.argv[1])
+    spool.FOLDER, spool.RING_BYTES_MIN, spool.RING_BYTES_MAX = Path("shm"), 2_000, 2_000
+    leave_killed(Path("killed"))
+    Path(f"{spool.locate(NAME)}.gz").write_bytes(gzip.compress(spool.locate(NAME).read_bytes(), mtime=0))
+    recover(shutil.copytree("killed", Path("recovered")), ManualClock())
+
+
+if __name__ == "__main__":
+    main()
