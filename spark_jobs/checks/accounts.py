@@ -52,7 +52,9 @@ def count_windows(messages: DataFrame, found: DataFrame) -> DataFrame:
     """Returns the counts of each queue and window, as WINDOWS. A message is lost or undecided at most once."""
     is_wrong, is_loss = f"status = '{Status.VIOLATION}'", kind_in(*LOSSES)
     states = [f"int(state = '{name}') AS {name}" for name in ("ended", "open")]
-    own = messages.selectExpr(*WINDOW, "int(is_known) AS sent", *states, "greatest(deliveries - 1, 0) AS duplicates")
+    own = messages.selectExpr(
+        *WINDOW, "int(coalesce(is_followed, is_known)) AS sent", *states, "greatest(deliveries - 1, 0) AS duplicates"
+    )
     noted = aggregate(
         found.where(IS_NOTABLE),
         [*WINDOW, "address"],

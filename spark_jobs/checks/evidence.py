@@ -21,9 +21,12 @@ from spark_jobs.journal.pruning import RETENTION_MS
 
 LOGGED_LATE_MS = 10_000
 """The longest time between a message leaving the store and its delete, move or expiry being logged."""
+WRITE_MS_MAX = 30_000
+"""A write with an unknown outcome may still take effect so long after it was recorded."""
 ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 """Every store keeps messages at least this long, whatever the clocks of its nodes say."""
 CLOCKS, MISSING_NODE = "a difference between clocks", "the absence of a node's journal"
+_CRASH = "the crash of"
 _SELF_EVIDENT = {Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE, Kind.STORED_CORRUPTED}
 _EXCUSED = {
     **dict.fromkeys(("gap", "kill"), set(Kind) - _SELF_EVIDENT),
@@ -69,7 +72,7 @@ class Evidence:
     settled_ms: int = NEVER_MS
     """Files that are still to come may explain what was found after this."""
     recorded_ms: int = NEVER_MS
-    """Servers record the time of each queue's oldest stored message. Only records made until this time count."""
+    """Servers record what the store holds or lacks. Only records made until this time count."""
     read_ms: int = NEVER_MS
     """When the store was read, or the queues were drained."""
     skew_ms: int = 0
@@ -82,7 +85,8 @@ class Evidence:
     faults: Sequence[Fault] = ()
 
     def judge(self, kind: Kind, since_ms: int, found_ms: int, delivery: Redelivery | None = None) -> Judgement:
-        """Judges an apparent violation that rests on the events between both times. Faults explain only deliveries."""
+        """Judges an apparent violation that rests on the events between both times. Faults explain only deliveries.
+        So does a crash that left a gap, in which a consumer may have made the message visible."""
         for fault in reversed(self.faults):
             if delivery and fault.allows(delivery, self.skew_ms):
                 return Judgement(found_ms, Status.EXPLAINED, fault.describe(), fault.from_ms)
@@ -90,12 +94,16 @@ class Evidence:
             return Judgement(found_ms, Status.PENDING)
         for doubt in self.doubts:
             if kind in _EXCUSED[doubt.kind] and self._touches(doubt, since_ms, found_ms):
-                return Judgement(found_ms, Status.UNDECIDED, doubt.text, doubt.from_ms if doubt.is_gap else 0)
+                is_fault = delivery and kind is not Kind.RESURRECTED and doubt.text.startswith(_CRASH)
+                status = Status.EXPLAINED if is_fault else Status.UNDECIDED
+                return Judgement(found_ms, status, doubt.text, doubt.from_ms if doubt.is_gap else 0)
         return Judgement(found_ms, Status.VIOLATION)
 
-    def has_kill(self, since_ms: int, until_ms: int) -> bool:
-        """Returns whether a server's last events are missing between both times."""
-        return any(doubt.kind == "kill" and self._touches(doubt, since_ms, until_ms) for doubt in self.doubts)
+    def has_gap(self, sent_ms: int) -> bool:
+        """Returns whether a send of that time may be among missing events, since the journal began."""
+        gaps = (doubt for doubt in self.doubts if doubt.kind in ("gap", "kill"))
+        is_known = self.began_ms <= sent_ms and self.forgotten_ms < sent_ms
+        return is_known and any(self._touches(gap, sent_ms, sent_ms) for gap in gaps)
 
     def list_boundaries(self) -> list[int]:
         """Lists the times across which a later record of the oldest message can't stand for an earlier one."""
@@ -118,6 +126,6 @@ def list_doubts(gaps: Iterable[Gap], summaries: Iterable[FileSummary]) -> list[D
     for gap in gaps:
         is_end = gap.kind in (GapKind.NO_END, GapKind.NO_LAST)
         kind: DoubtKind = "damage" if gap.kind in CHANGED else "kill" if is_end else "gap"
-        text = f"the crash of {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
+        text = f"{_CRASH} {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
         doubts.append(Doubt(kind, text, max(gap.from_ms or 0, 0), gap.until_ms or NEVER_MS))
     return sorted(set(doubts), key=lambda doubt: (doubt.from_ms, doubt))

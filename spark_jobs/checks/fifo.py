@@ -27,13 +27,14 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from cqs.events import EventName
+from cqs.events import EventName, Intent
 from cqs.faults import Redelivery
 from cqs.statement import Status
 from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Evidence
 from spark_jobs.checks.findings import FINDINGS, Kind
 from spark_jobs.checks.history import History, TimelineStep
 from spark_jobs.common.staging import partition_by, to_spark
+from spark_jobs.journal.integrity import NEVER_MS
 from spark_jobs.journal.tables import ENDS, QUEUE, SENDS
 
 GROUP = ("uid", "generation", "tenant")
@@ -161,13 +162,16 @@ def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
     was logged after its message was received, and early doubts about a send."""
     sent_ms, gone = history.message.sent_ms, history.gone
     seen = [step.time_ms for step in (*history.deliveries[:1], *history.ends)]
-    for step in (*history.sends, *history.holds, *history.ends, *history.doubts):
+    for step in (*history.sends, *history.holds, *history.ends, *history.intents):
         event, time_ms = EventName.HIDDEN if step in history.repeats else step.event, step.time_ms
         is_resurrection = gone is not None and step.received_ms > gone.at_ms + skew_ms
         is_late_send = event in SENDS and min(seen, default=time_ms) < time_ms
-        if is_resurrection or is_late_send or (event == EventName.DOUBTFUL and time_ms <= (sent_ms or 0)):
+        is_of_send = event == EventName.DOUBTFUL and not step.intent and time_ms <= (sent_ms or 0)
+        if is_resurrection or is_late_send or is_of_send:
             continue
-        if event in (EventName.MOVED, EventName.EXPIRED):
+        if step.intent:
+            time_ms = step.begun_ms
+        if event in (EventName.MOVED, EventName.EXPIRED) or step.intent in (Intent.MOVE, Intent.EXPIRE):
             hidden = [hold.hidden_until_ms for hold in history.holds if hold.time_ms <= time_ms]
             time_ms = min(time_ms, max(time_ms - LOGGED_LATE_MS, (sent_ms or 0) + 1, *hidden[-1:]))
         if event in _FINISHES:
@@ -181,7 +185,7 @@ def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
 def select_timeline(messages: DataFrame) -> DataFrame:
     """Selects the steps of FIFO messages, each with what a finding says of its message."""
     own = *QUEUE, "shard", "generation", "tenant", "run", "address", "message_id", "window_ms"
-    return messages.selectExpr(*own, "last_received_ms", "is_missing", "is_closed", "inline(timeline)")
+    return messages.selectExpr(*own, "last_received_ms", "is_missing", "missing_ms", "is_closed", "inline(timeline)")
 
 
 def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = None) -> DataFrame:
@@ -219,6 +223,9 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
                 if is_silent and (other["is_missing"] or is_in_gap):
                     group.step(entry._replace(event=EventName.DOUBTFUL, address=other["address"]))
                     wrong = group.check(entry)
+                    is_long_gone = entry.time_ms > (other["missing_ms"] or NEVER_MS) + LOGGED_LATE_MS
+                    if other["is_missing"] and (is_in_gap or is_long_gone):
+                        found.pop()  # The finding about the missing message says all that is known.
         if found:
             worst = min(found, key=lambda one: one.get("status") is not Status.VIOLATION)
             yield worst | {"is_other_closed": all(one.get("is_other_closed") for one in found)}

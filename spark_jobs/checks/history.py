@@ -8,22 +8,19 @@ same receive number) is the same delivery.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
 import msgspec
 
-from cqs.events import EventName
+from cqs.events import EventName, Intent
 from cqs.statement import WINDOW_MS, Status
-from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence, Judgement
+from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.queues import QueueFacts
-from spark_jobs.journal.integrity import NEVER_MS
-from spark_jobs.journal.tables import ARRIVED, CHANGES, ENDS, MISSING, RECEIVES, SENDS, STORED, Step, to_arrow
+from spark_jobs.journal.tables import ARRIVED, CHANGES, COUNTED, ENDS, RECEIVES, SENDS, STORED, Step, to_arrow
 
-GONE_MS = 60_000
-"""A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
 FROM_SEND = ("uid", "account", "queue", "generation", "tenant", "sequence", "run", "sender", "index", "shard")
 """The fields that a message has from its send, or else from any other step."""
 
@@ -65,7 +62,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     sender: str = ""
     index: int = -1
     is_known: bool = False
-    """Its send or arrival is in the journal."""
+    """Its send was acknowledged, if only in the answer to a repeat, or its arrival is in the journal."""
     is_arrival: bool = False
     md5: str | None = None
     """The checksum of the body as it was sent. The checksum fields are set only if one of them differs."""
@@ -89,7 +86,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """Why a message without a fate may have ended unrecorded, or "" if it can't have."""
     message_id: str = ""
     state: str = ""
-    """One of ended, open, lost and undecided, or "" without a known send."""
+    """One of ended, open, lost and undecided, or "" if the audit does not follow the message."""
     window_ms: int = 0
     last_ms: int = 0
     last_received_ms: int | None = None
@@ -97,8 +94,10 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """How far a server's clock seems to have stepped back: it logged the message's end after a delivery, but dated it
     so much earlier."""
     missing_ms: int | None = None
-    """When a record first showed that it had left the store, if it has no end of its own."""
+    """When a record first showed that it had left the store, unless it was consumed or moved."""
     stored_md5: str | None = None
+    is_followed: bool = False
+    """Whether the message must end or stay in the store: it is known, or was seen after a fault cut its send short."""
     is_heard: bool = False
     """Whether an event is known to have changed the message. It is not enough that the store holds it, that a write of
     it had an unknown outcome, or that a response named its id."""
@@ -106,7 +105,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     is_missing: bool = False
     """It has no fate, and is not in the store."""
     is_passed: bool = False
-    """Whether the message is missing because a server has recorded that its queue holds only younger ones."""
+    """Whether the message is missing by a server's record, and the store was not read."""
     is_unanswered: bool = False
     """A pop deleted it, and it reached nobody."""
     is_closed: bool = False
@@ -134,6 +133,19 @@ def parse_address_ms(address: str) -> int:
         return 0
 
 
+def is_sighting(step: Step) -> bool:
+    """Returns whether the step shows that its message existed at that time."""
+    return step.event in RECEIVES or step.event == COUNTED or step.outcome == STORED
+
+
+def find_stored_ms(steps: Sequence[Step]) -> int | None:
+    """Returns the earliest time by which these steps show that their message had been stored, if they do. A duplicate
+    may be answered while the first write is still under way."""
+    times = [step.at_ms for step in steps if step.event in SENDS or is_sighting(step)]
+    times += [step.at_ms + WRITE_MS_MAX for step in steps if step.event == EventName.DEDUPLICATED]
+    return min(times, default=None)
+
+
 class History:
     """Sorts the steps of one message by time and kind, and sums them up in `message`, to which the rules then add their
     findings."""
@@ -150,6 +162,10 @@ class History:
         self.repeats = {step for one, step in pairwise(self.receives) if one.receive_number == step.receive_number}
         self.deliveries = [step for step in self.receives if step not in self.repeats]
         self.doubts = self.select(EventName.DOUBTFUL)
+        self.adds = [step for step in self.doubts if step.intent == Intent.ADD]
+        self.intents = [step for step in self.doubts if step.intent != Intent.ADD]
+        """The writes without an ordinary event that were to add the message, and those that may have been to end it."""
+        self.sightings = list(filter(is_sighting, self.steps))
         self.gone = next((step for step in self.ends if step.event != EventName.EXPIRED), None)
         """Its first delete or move."""
         self.address_ms = parse_address_ms(self.steps[0].address)
@@ -158,11 +174,9 @@ class History:
         if not message.queue:
             message.account, message.queue = self.queue.account or "", self.queue.queue or ""
         self._compare_checksums()
-        self._find_fate(evidence)
-        if not message.fate:
-            self._find_absence(evidence)
-        is_over = bool(message.fate) or message.is_missing or not message.is_known
-        message.is_closed = is_over and max(message.last_ms, message.ended_ms or 0) <= evidence.settled_ms
+        message.is_followed = message.is_known
+        if not message.is_known and (self.adds or evidence.has_gap(self.address_ms)):
+            self._follow_unsent()
 
     def select(self, event: str) -> list[Step]:
         """Returns its steps of that kind."""
@@ -219,38 +233,13 @@ class History:
             message.md5, message.stored_md5 = sent, max(stored, default="") or None
             message.received_md5_min, message.received_md5_max = min(later, default=None), max(later, default=None)
 
-    def _find_fate(self, evidence: Evidence) -> None:
-        """Enters what ended the message and when: a delete, move, expiry, purge or deletion of its queue."""
-        message, queue = self.message, self.queue
-        fates = {"deleted": message.deleted_ms, "moved": message.moved_ms, "expired": message.expired_ms}
-        if not any(fates.values()):
-            if message.sent_ms is not None and message.last_ms <= evidence.settled_ms:
-                missing_ms = queue.find_missing_ms(max(message.sent_ms + evidence.skew_ms, self.address_ms), evidence)
-                times = missing_ms, *(step.at_ms for step in self.select(MISSING))
-                message.missing_ms = min(filter(None, times), default=None)
-            fates["purged"] = self._find_end(at_ms for after, at_ms in queue.purges if message.generation < after)
-            fates["queue deleted"] = self._find_end(filter(None, [queue.deleted_ms]))
-        if message.is_heard:
-            message.fate, message.ended_ms = next((one for one in fates.items() if one[1] is not None), ("", None))
-
-    def _find_absence(self, evidence: Evidence) -> None:
-        """Enters whether a message without an end is missing from the store, and how it may have ended. A record of the
-        oldest message decides only if nothing better is known: the store, or that it is drained."""
+    def _follow_unsent(self) -> None:
+        """Follows a message whose send a fault has kept out of the journal, if anything shows that it was stored. A
+        sender that repeated the call and got this id has its acknowledgement. A pool may answer with an id from another
+        queue."""
         message = self.message
-        if evidence.has_store:
-            message.is_missing = (message.is_known or message.deliveries > 0) and not message.is_stored
-        elif not evidence.is_drained:
-            message.is_missing = message.is_passed = message.missing_ms is not None
-        if message.is_missing or evidence.is_drained or not evidence.is_live:
-            if self._find_end(at_ms for generation, at_ms in self.queue.doubts if message.generation <= generation):
-                message.may_have_ended = "a purge or deletion of its queue had an unknown outcome"
-            elif self.address_ms < evidence.dropped_ms:
-                message.may_have_ended = "it is older than any retention period"
-
-    def _find_end(self, times: Iterable[int]) -> int | None:
-        """Returns the first of these times at which emptying the queue ended the message: not once it was missing."""
-        from_ms, until_ms = (
-            (self.message.sent_ms or 0) - GONE_MS,
-            (self.message.missing_ms or NEVER_MS) + LOGGED_LATE_MS,
-        )
-        return min((at_ms for at_ms in times if from_ms <= at_ms <= until_ms), default=None)
+        if self.select(EventName.DEDUPLICATED) and (self.adds or not message.is_pool):
+            message.is_known, message.sent_ms, message.visible_ms = True, self.address_ms, 0
+        message.is_followed = message.is_known or message.is_stored or bool(self.sightings or self.changes)
+        message.is_heard |= message.is_followed
+        message.message_id = next((step.message_id for step in self.adds if step.message_id), message.message_id)

@@ -17,20 +17,22 @@ from typing import Any
 from pyspark.sql import DataFrame
 
 from spark_jobs.checks.accounts import with_times
+from spark_jobs.checks.census import sort_steps
 from spark_jobs.checks.evidence import CLOCKS, Doubt, Evidence
 from spark_jobs.checks.fifo import check_timeline, select_timeline
 from spark_jobs.checks.history import MESSAGES
 from spark_jobs.checks.messages import add_steps, judge_batches
 from spark_jobs.checks.queues import BEHIND, gather_facts, merge_queue_steps, summarize_queues
 from spark_jobs.checks.window import is_within
-from spark_jobs.common.staging import collect_all, local_frame, materialize, partition_by, to_spark, union_all
+from spark_jobs.common.staging import collect_all, local_frame, materialize, to_spark, union_all
 from spark_jobs.journal.tables import Step
 
 _NEEDED_WITH = {
-    **dict.fromkeys(("is_fifo", "sequence", "begun_ms", "call"), "has_fifo"),
+    **dict.fromkeys(("is_fifo", "sequence", "call"), "has_fifo"),
+    **dict.fromkeys(("intent", "outcome"), "has_doubts"),
     **dict.fromkeys(("is_pop", "is_single_delivery"), "has_pops"),
     **dict.fromkeys(("run", "sender", "index"), "has_senders"),
-    **{"is_pool": "has_pool", "node": None, "count": None, "oldest_ms": None},
+    **{"is_pool": "has_pool", "node": None, "count": None, "oldest_ms": None, "census": None},
 }
 """The fields that are shuffled only if a queue has that feature, since the JVM's cost is by the field."""
 _DRIFT_MS = 600_000
@@ -76,7 +78,7 @@ def judge_steps(
     features = {name for row in rows["queues"] for name, value in row.items() if value}
     needed = [name for name in Step._fields if name not in _NEEDED_WITH or _NEEDED_WITH[name] in features]
     schema = add_steps(needed) if keeps_steps else MESSAGES
-    in_order = partition_by(steps.where("address != ''").select(needed), "address").sortWithinPartitions("address")
+    in_order = sort_steps(steps, needed, has_census="has_census" in features)
 
     def judge(known: Evidence, more: list[Doubt]) -> Judged:
         known = replace(known, doubts=[*known.doubts, *more])

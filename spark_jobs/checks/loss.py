@@ -1,129 +1,200 @@
-"""Finds the messages that were lost or corrupted, or that nobody sent, and what may explain each case.
+"""The rule for loss.
 
-Loss is ε = Mloss / M (BDQS, section V.A): a message is lost if it was never received, or arrived with a different
-checksum. It is not lost if it expired, was purged, moved, or deleted with its queue; nor if it was sent or became
-visible after the last receive. Waiting differs from lost only if the queues were drained, or if the message is known to
-be missing from the store: because the audit has read the store, or a server has recorded that the store holds only
-younger messages.
+The audit follows a message from its acknowledged send. If a fault cut its send short, it follows it once it is seen.
 
-A message may have ended without a record, so that it is neither lost nor proven to have ended:
+1. A message has **ended** if a consumer deleted it, or if it was moved.
+2. It is **gone** once a record shows that the store lacks it: a census, a server that missed it, or the age of its
+   queue's oldest message. The audit's own read of the store shows that too. Until it ends or is gone, it is **open**.
+3. A purge or an expiry has ended it, unless it was gone before that began.
+4. So has an intent, a write that was to end it and left no event, unless the store still held it afterwards.
+5. Any other message that is gone is **lost**. It is **undecided** instead if the journal has a gap between its last
+   sighting and the record, since its end may be in that gap.
 
-    in doubt        a purge or deletion of its queue had an unknown outcome, and the client got an error
-    by age          Cassandra drops what is as old as the longest retention period, also while no server runs
+    sent ─────────────── counted ─── gone ─── purge ──►     lost
+    sent ─── gap ─────── counted ─── gone ────────────►     lost
+    sent ─── intent ──── counted ─── gone ────────────►     lost
+    sent ─── counted ─── intent ──── gone ────────────►     ended
+    sent ─── counted ─── gap ─────── gone ────────────►     undecided
 
-A pop is a receive that deletes its message before it answers. A fault during a pop may cost its message, which is the
-price of single delivery and no loss:
+Two ends leave no record, and make a message undecided too: a purge whose outcome nobody has read, and Cassandra's own
+expiry after the longest retention period. If the queues were drained, a message that nobody received is lost as well.
 
-    unanswered      the journal says that a pop deleted the message and that it reached nobody
-    in doubt        it is missing, and a pop's delete of it had an unknown outcome
-    unrecorded      it is missing, and a node was killed since its send, whose last events are not in the journal.
-                    That node may have answered, which only the clients know
-
-The last two apply only to messages that nobody received, in queues that have single delivery or were popped from.
-
-A message without a recorded send is unexpected, unless:
-
-    deduplicated    a later send was answered as its duplicate, so it was sent. If it is nowhere, that response
-                    promised a message that does not exist (never stored)
-    in doubt        a send or delete of it had an unknown outcome, and the client got an error: it may exist
-    older           its address shows that it was sent before the journal began
+A pop is a receive that deletes its message before it answers. If a fault keeps it from answering, the message has
+ended: that is the price of single delivery.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cqs.events import EventName
+from cqs.events import ABSENT, STORED, EventName, Intent
 from cqs.statement import Status
 from cqs.topic import KEPT_ACCOUNT
-from spark_jobs.checks.evidence import Evidence, Judgement
+from spark_jobs.checks.evidence import ALWAYS_STORED_MS, LOGGED_LATE_MS, WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
-from spark_jobs.checks.history import History
+from spark_jobs.checks.history import History, find_stored_ms
+from spark_jobs.checks.queues import QueueFacts
+from spark_jobs.journal.integrity import NEVER_MS
+from spark_jobs.journal.tables import COUNTED, MISSING, Step
 
 UNANSWERED = "its pop reached nobody"
-IN_DOUBT = "the delete of its pop had an unknown outcome"
-UNRECORDED = "a node was killed before it recorded the pop, which it may have answered"
-NOT_RECORDED = "received, but its send is not recorded"
+UNKNOWN_POP = "the delete of its pop had an unknown outcome"
+UNKNOWN_PURGE = "a purge or deletion of its queue had an unknown outcome"
+TOO_OLD = "it is older than any retention period"
+NOT_RECORDED = "its send is not recorded, but it was seen later"
 IN_A_GAP = "its end may be among events that are missing from the journal"
+PURGE_MS_MAX = 60_000
+"""A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
+_FATES: dict[str, str] = {
+    Intent.DELETE: "deleted",
+    Intent.POP: "deleted",
+    Intent.MOVE: "moved",
+    Intent.EXPIRE: "expired",
+}
+
+
+def decide_fate(history: History, evidence: Evidence) -> None:
+    """Applies rules 1 to 4. Enters what ended the message or that it is gone, and whether that is final."""
+    message = history.message
+    is_cancelled = message.is_pool and not (message.deliveries or message.is_unanswered)
+    if message.deleted_ms and not is_cancelled:
+        message.fate, message.ended_ms = "deleted", message.deleted_ms
+    elif message.moved_ms:
+        message.fate, message.ended_ms = "moved", message.moved_ms
+    if message.fate:
+        message.is_closed = message.last_ms <= evidence.settled_ms
+        return
+
+    message.missing_ms = None if message.is_stored else _find_missing_ms(history, evidence)
+    if evidence.has_store:
+        is_gone = (message.is_followed or message.deliveries > 0) and not message.is_stored
+    else:
+        is_gone = message.is_followed and message.missing_ms is not None
+
+    intents = [step for step in _list_intents(history, evidence) if step.intent in _FATES]
+    is_drained = evidence.is_drained and not evidence.has_store
+    if message.is_heard and intents and (is_gone or is_drained or any(step.outcome == ABSENT for step in intents)):
+        message.fate, message.ended_ms = _FATES[intents[-1].intent], intents[-1].begun_ms
+        message.is_unanswered |= intents[-1].intent == Intent.POP
+    elif message.is_heard:
+        message.fate, message.ended_ms = next(_list_removals(history, evidence), ("", None))
+    message.is_missing = is_gone and not message.fate
+    message.is_passed = message.is_missing and not evidence.has_store
+
+    may_appear = bool(history.adds) and all(step.outcome != ABSENT for step in history.adds)
+    is_over = bool(message.fate or message.missing_ms) or is_gone or not (message.is_followed or may_appear)
+    final_ms = evidence.recorded_ms if message.fate and evidence.settled_ms < NEVER_MS else evidence.settled_ms
+    message.is_closed = is_over and max(message.last_ms, message.ended_ms or 0) <= final_ms
+
+
+def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
+    """Returns when a record first showed the message gone. The age of the oldest message covers recorded sends only."""
+    stored_ms = history.sends[0].at_ms if history.sends else find_stored_ms(history.steps) or history.address_ms
+    times = [step.at_ms for step in history.select(MISSING) if stored_ms <= step.at_ms <= evidence.recorded_ms]
+    queue = history.queue if history.sends else QueueFacts()
+    passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
+    return min(filter(None, [*times, passed_ms]), default=None)
+
+
+def _list_removals(history: History, evidence: Evidence) -> Iterator[tuple[str, int]]:
+    """Yields the fate and time of each expiry, cancelled job, purge or deletion of the queue that found the message
+    there (rule 3). One that does not say when it began may have been logged late."""
+    message, queue = history.message, history.queue
+    removals = [(str(step.event), step.at_ms, step.begun_ms) for step in history.ends]
+    emptied = [("purged", at_ms) for after, at_ms in sorted(queue.purges) if message.generation < after]
+    for fate, at_ms in [*emptied, ("queue deleted", queue.deleted_ms)]:
+        if at_ms and at_ms >= (message.sent_ms or 0) - PURGE_MS_MAX:
+            removals.append((fate, at_ms, queue.begun_ms.get(at_ms, 0)))
+    gone_ms = (message.missing_ms or NEVER_MS) + evidence.skew_ms
+    for fate, at_ms, begun_ms in removals:
+        is_dropped = fate == "expired" and gone_ms > history.address_ms + ALWAYS_STORED_MS
+        if is_dropped or (begun_ms or at_ms - LOGGED_LATE_MS) <= gone_ms:
+            yield fate, at_ms
+
+
+def _list_intents(history: History, evidence: Evidence) -> list[Step]:
+    """Lists the records of the writes that may have ended the message (rule 4). Servers until 0.7 name no intent, so
+    any of their doubts after the send counts. A receive from the cache does not show that a write has failed:
+
+        a node     deletes m from the store ── is killed
+        the cache  holds m ─────────────────────────────── delivers m again
+    """
+    message, intents = history.message, []
+    since_ms = message.sent_ms or message.first_received_ms or NEVER_MS
+    for step in history.intents:
+        if step.intent:
+            same = [one for one in history.intents if one.begun_ms == step.begun_ms]
+            write_ms = max(one.begun_ms if one.outcome else one.at_ms for one in same)
+            has_failed = message.is_stored or same[-1].outcome == STORED
+            may_count = not has_failed and step.begun_ms <= (message.missing_ms or NEVER_MS) + evidence.skew_ms
+        else:
+            write_ms, may_count = step.at_ms, step.at_ms + evidence.skew_ms > since_ms
+        if may_count and not _outlives(history, write_ms, evidence):
+            intents.append(step)
+    return intents
+
+
+def _outlives(history: History, write_ms: int, evidence: Evidence) -> bool:
+    """Returns whether the store held the message when a write of that time could no longer take effect."""
+    reads = (step for step in history.steps if step.event in (COUNTED, EventName.FROM_STORE) or step.outcome == STORED)
+    return any(step.time_ms > write_ms + WRITE_MS_MAX + evidence.skew_ms for step in reads)
 
 
 def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
-    """Yields the findings about a message that has not ended, or that an interrupted pop has deleted."""
-    message, gone_ms = history.message, history.message.missing_ms or evidence.read_ms
-    since_ms = message.sent_ms or message.first_received_ms
-    seen_ms = max(message.sent_ms or 0, message.last_received_ms or 0)
-    is_waiting = message.is_known and not message.deliveries and not message.fate
-    is_unreceived = is_waiting and not message.is_passed and (message.is_stored or not message.may_have_ended)
-    is_end_doubted = since_ms is not None and any(one.at_ms + evidence.skew_ms > since_ms for one in history.doubts)
-    due_ms, asked_ms = max(message.sent_ms or 0, message.visible_ms or 0) + evidence.skew_ms, history.queue.asked_ms
-    is_due = due_ms <= (asked_ms or due_ms) and message.account != KEPT_ACCOUNT  # No receiver drains kept copies.
-    is_lost = message.is_missing and not message.may_have_ended
-    is_gone = is_unreceived and is_due if evidence.is_drained and not evidence.has_store else is_lost
-
-    pop_loss = UNANSWERED if message.is_unanswered else ""
-    if not pop_loss and history.queue.has_pops and is_gone and not message.deliveries:
-        pop_loss = IN_DOUBT if is_end_doubted else UNRECORDED if evidence.has_kill(seen_ms, gone_ms) else ""
-    if pop_loss:
-        yield history.note(Kind.LOST_TO_POP, message.sent_ms or history.address_ms, Status.ALLOWED, pop_loss)
+    """Applies rule 5. Yields the findings about a message that has not ended, or that an interrupted pop deleted."""
+    message = history.message
+    since_ms = message.sent_ms or message.first_received_ms or history.address_ms
+    if message.is_unanswered:
+        detail = UNANSWERED if any(step.is_pop for step in history.select(EventName.GIVEN_BACK)) else UNKNOWN_POP
+        yield history.note(Kind.LOST_TO_POP, since_ms, Status.ALLOWED, detail)
+    if message.fate or message.is_unanswered:
         return
-    if is_lost and not is_end_doubted:
+
+    gone_ms = message.missing_ms or evidence.read_ms
+    seen_ms = max([message.sent_ms or 0, *(step.time_ms for step in history.sightings if step.time_ms <= gone_ms)])
+    is_waiting = message.is_followed and not message.deliveries
+    is_overdue = is_waiting and evidence.is_drained and _is_due(history, evidence) and not message.is_passed
+    is_gone = message.is_missing or (is_overdue and not evidence.has_store)
+    if message.is_missing or evidence.is_drained or not evidence.is_live:
+        message.may_have_ended = _find_unrecorded_end(history, evidence)
+
+    if (is_gone or is_overdue) and _list_intents(history, evidence):  # An older server's, which gives no fate.
+        if is_gone and history.queue.has_pops and not message.deliveries:
+            yield history.note(Kind.LOST_TO_POP, since_ms, Status.ALLOWED, UNKNOWN_POP)
+        return
+    if message.may_have_ended and (message.is_missing or (is_waiting and not evidence.has_store)):
+        yield history.note(Kind.PERHAPS_ENDED, since_ms, Judgement(gone_ms, Status.UNDECIDED), message.may_have_ended)
+        return
+    if message.is_missing:
         judged = evidence.judge(Kind.LOST, seen_ms, gone_ms)
         moved = f"moved here; its message id is {message.message_id}" * (message.message_id != message.address)
         if judged.status is Status.UNDECIDED:
             yield history.note(Kind.PERHAPS_ENDED, since_ms, judged, IN_A_GAP)
         else:
             yield history.note(Kind.LOST, since_ms, judged, moved if message.is_known else NOT_RECORDED)
-    if message.may_have_ended and (message.is_missing or (is_waiting and not evidence.has_store)):
-        yield history.note(Kind.PERHAPS_ENDED, since_ms, Judgement(gone_ms, Status.UNDECIDED), message.may_have_ended)
-    if is_unreceived and not (is_due and evidence.is_drained):
-        status = Status.ALLOWED if message.is_missing else Status.OPEN
-        yield history.note(Kind.NOT_RECEIVED if is_due else Kind.NOT_DUE, since_ms, status)
-    elif is_unreceived and not is_end_doubted:
+    if is_overdue:
         yield history.note(Kind.NOT_RECEIVED, since_ms, evidence.judge(Kind.NOT_RECEIVED, seen_ms, gone_ms))
+    elif is_waiting and not message.is_missing:
+        yield history.note(Kind.NOT_RECEIVED if _is_due(history, evidence) else Kind.NOT_DUE, since_ms, Status.OPEN)
     is_earlier = evidence.window and message.sent_ms and message.sent_ms < evidence.window.since_ms
-    if is_earlier and not (evidence.has_store or message.fate or message.is_missing):
+    if is_earlier and not (evidence.has_store or message.is_missing):
         yield history.note(Kind.EARLIER, since_ms, Status.OPEN)
 
 
-def find_damage(history: History, evidence: Evidence) -> Iterator[Finding]:
-    """Yields a finding for a changed body, and for a message that outlives its end in the store."""
-    message, found = history.message, []
-    if changed := {message.received_md5_min, message.received_md5_max} - {message.md5, None}:
-        detail = f"sent {message.md5} received {min(map(str, changed))}"
-        found.append((Kind.CORRUPTED, message.first_received_ms or message.moved_ms, detail))
-    if message.stored_md5 not in (message.md5, None):
-        found.append((Kind.STORED_CORRUPTED, message.sent_ms, message.fate))
-    if message.is_stored and message.fate:
-        found.append((Kind.STILL_STORED, message.ended_ms, message.fate))
-    for kind, at_ms, detail in found:
-        yield history.note(kind, at_ms, evidence.judge(kind, history.address_ms, message.last_ms), detail)
+def _find_unrecorded_end(history: History, evidence: Evidence) -> str:
+    """Returns how the message may have ended though the journal has no gap, or "" if it can't have."""
+    message = history.message
+    for generation, at_ms in history.queue.doubts:
+        begun_ms = history.queue.begun_ms.get(at_ms) or at_ms - LOGGED_LATE_MS
+        was_there = at_ms >= (message.sent_ms or 0) - PURGE_MS_MAX and begun_ms <= (message.missing_ms or NEVER_MS)
+        if message.generation <= generation and was_there and not _outlives(history, at_ms, evidence):
+            return UNKNOWN_PURGE
+    was_old = (message.missing_ms or NEVER_MS) > history.address_ms + ALWAYS_STORED_MS
+    return TOO_OLD if was_old and history.address_ms < evidence.dropped_ms else ""
 
 
-def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
-    """Yields a finding for each sign of the message, such as a delivery or a stored row, that no recorded send
-    explains."""
-    message, answers = history.message, history.select(EventName.DEDUPLICATED)
-    is_older, is_forgotten = history.address_ms < evidence.began_ms, history.address_ms <= evidence.forgotten_ms
-
-    def note(kind: Kind, at_ms: int | None, detail: str = "", *, may_be_older: bool = True) -> Finding:
-        if may_be_older and (is_older or is_forgotten):
-            is_harmless = evidence.is_live and not evidence.window and (is_older or kind is not Kind.UNEXPECTED)
-            return history.note(Kind.OLDER, at_ms, Status.ALLOWED if is_harmless else Status.UNDECIDED, detail)
-        judged = evidence.judge(kind, history.address_ms, at_ms or history.address_ms)
-        return history.note(kind, at_ms, Status.OPEN if kind is Kind.NOT_RECEIVED else judged, detail)
-
-    if not (message.is_known or history.doubts or answers):
-        if message.deliveries:
-            yield note(Kind.UNEXPECTED, message.first_received_ms)
-        elif message.is_stored and not message.is_heard:
-            yield note(Kind.ORPHAN, None)
-    if answers and not (message.is_known or message.deliveries or message.fate or message.is_stored):
-        may_wait = history.doubts and not (evidence.is_drained or evidence.has_store)
-        yield note(Kind.NOT_RECEIVED if may_wait else Kind.NEVER_STORED, answers[0].at_ms)
-    for copy in history.select(EventName.PUBLISHED):
-        is_moved_here = copy.is_pool and message.moved_ms  # A pool answers with the id from the message's first queue.
-        if not is_moved_here and all(step.uid != copy.uid for step in (*history.sends, *answers)):
-            found = note(
-                Kind.NOT_SENT, copy.at_ms, f"publish {copy.message_id}", may_be_older=copy.is_pool or is_forgotten
-            )
-            yield found._replace(account=copy.account, queue=copy.queue, uid=copy.uid)
+def _is_due(history: History, evidence: Evidence) -> bool:
+    """Returns whether the message was visible when its queue was last asked. No receiver drains kept copies."""
+    message = history.message
+    due_ms = max(message.sent_ms or history.address_ms, message.visible_ms or 0) + evidence.skew_ms
+    return due_ms <= (history.queue.asked_ms or due_ms) and message.account != KEPT_ACCOUNT

@@ -20,16 +20,18 @@ import pyarrow.compute as pc
 
 from cqs.events import EventName
 from cqs.statement import Status
+from spark_jobs.checks.census import Censuses
 from spark_jobs.checks.deliveries import check_deliveries
 from spark_jobs.checks.evidence import Evidence
 from spark_jobs.checks.fifo import list_timeline
 from spark_jobs.checks.findings import LOSSES, Kind
 from spark_jobs.checks.history import MESSAGES, History, Message
-from spark_jobs.checks.loss import find_damage, find_loss, find_unsent
+from spark_jobs.checks.loss import decide_fate, find_loss
 from spark_jobs.checks.plain import select_plain
 from spark_jobs.checks.queues import QueueFacts
+from spark_jobs.checks.strays import find_damage, find_unsent
 from spark_jobs.checks.window import restrict_finding
-from spark_jobs.journal.tables import Step, to_arrow
+from spark_jobs.journal.tables import COUNTED, Step, to_arrow
 
 RULES = (check_deliveries, find_loss, find_damage, find_unsent)
 _STEPS = to_arrow(Step)
@@ -43,11 +45,12 @@ def add_steps(fields: Sequence[str] = Step._fields) -> pa.Schema:
 def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evidence: Evidence) -> Message:
     """Applies every rule to the steps of one address, which may come in any order."""
     history = History(steps, queues, evidence)
+    decide_fate(history, evidence)
     message, found = history.message, [one for rule in RULES for one in rule(history, evidence)]
     statuses = {one.status for one in found if one.kind in LOSSES or one.kind is Kind.PERHAPS_ENDED}
     if Status.VIOLATION in statuses or Status.UNDECIDED in statuses:
         message.state = "lost" if Status.VIOLATION in statuses else "undecided"
-    elif message.is_known:
+    elif message.is_followed:
         has_ended = message.fate or message.is_missing or any(one.kind is Kind.LOST_TO_POP for one in found)
         message.state = "ended" if has_ended else "open"
     if found and (window := evidence.window):
@@ -63,22 +66,36 @@ def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evide
 def judge_batches(
     batches: Iterable[pa.RecordBatch], queues: Mapping[int, QueueFacts], evidence: Evidence, schema: pa.Schema
 ) -> Iterator[pa.RecordBatch]:
-    """Yields a row for each message, given steps that are sorted by address. `schema` is MESSAGES, or a result of
-    `add_steps` if the rows are to keep their steps."""
-    for steps in _align(batches):
+    """Yields a row for each message, given the steps of `sort_steps`. `schema` is MESSAGES, or a result of `add_steps`
+    if the rows are to keep their steps."""
+    censuses = Censuses(evidence)
+    for steps in _align(censuses.take_from(batches)):
         ends = pc.run_end_encode(steps["address"]).run_ends.to_numpy()
         offsets = np.concatenate([[0], ends])
         is_plain, plain = select_plain(steps, offsets[:-1], evidence.settled_ms)
         rest = steps.filter(np.repeat(~is_plain, np.diff(offsets)))
         values = zip(*(column.to_numpy(zero_copy_only=False).tolist() for column in rest.columns), strict=True)
-        groups = groupby(map(Step._make, values), attrgetter("address"))
-        rows = [msgspec.structs.astuple(judge_message(own, queues, evidence)) for _, own in groups]
-        judged = pa.array(rows, pa.struct(MESSAGES)).flatten()
-        for columns, is_own in ((plain.columns, is_plain), (judged, ~is_plain)):
-            if "steps" in schema.names:
-                kept = steps.select([field.name for field in schema.field("steps").type.value_type])
-                columns.append(pa.ListArray.from_arrays(offsets, kept.to_struct_array()).filter(is_own))
-            yield pa.RecordBatch.from_arrays(columns, schema=schema)
+        histories = [
+            _add_census(list(own), censuses) for _, own in groupby(map(Step._make, values), attrgetter("address"))
+        ]
+        rows = [msgspec.structs.astuple(judge_message(own, queues, evidence)) for own in histories]
+        of_plain, of_rest = plain.columns, pa.array(rows, pa.struct(MESSAGES)).flatten()
+        if "steps" in schema.names:
+            kind = schema.field("steps").type
+            names = [field.name for field in kind.value_type]
+            of_plain.append(pa.ListArray.from_arrays(offsets, steps.select(names).to_struct_array()).filter(is_plain))
+            get_fields = attrgetter(*names)
+            of_rest.append(pa.array([list(map(get_fields, own)) for own in histories], kind))
+        yield from (pa.RecordBatch.from_arrays(columns, schema=schema) for columns in (of_plain, of_rest))
+        censuses.forget_until(steps["address"][-1].as_py())
+
+
+def _add_census(steps: list[Step], censuses: Censuses) -> list[Step]:
+    """Returns the steps of a message with what the censuses say of it. A new count replaces the last one."""
+    news = censuses.look_up(steps)
+    if any(step.event == COUNTED for step in news):
+        steps = [step for step in steps if step.event != COUNTED]
+    return steps + news
 
 
 def _align(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

@@ -17,9 +17,12 @@ import pyarrow.compute as pc
 from cqs.events import EventName
 from cqs.statement import WINDOW_MS
 from spark_jobs.checks.history import FROM_SEND, MESSAGES, Message, parse_address_ms
+from spark_jobs.journal.tables import COUNTED
 
 _LIFE = (EventName.SENT, EventName.RECEIVED, EventName.DELETED)
-_CONSTANTS = msgspec.structs.asdict(Message(is_known=True, is_heard=True, deliveries=1, fate="deleted", state="ended"))
+_CONSTANTS = msgspec.structs.asdict(
+    Message(is_known=True, is_followed=True, is_heard=True, deliveries=1, fate="deleted", state="ended")
+)
 
 
 def select_plain(steps: pa.RecordBatch, starts: Any, settled_ms: int) -> tuple[Any, pa.RecordBatch]:
@@ -31,7 +34,7 @@ def select_plain(steps: pa.RecordBatch, starts: Any, settled_ms: int) -> tuple[A
     def fold(how: Any, values: Any) -> Any:
         return how.reduceat(values.astype(np.int64), starts)
 
-    kinds = pc.index_in(steps["event"], pa.array([*_LIFE, EventName.PUBLISHED])).fill_null(-1).to_numpy()
+    kinds = pc.index_in(steps["event"], pa.array([*_LIFE, EventName.PUBLISHED, COUNTED])).fill_null(-1).to_numpy()
     is_plain = fold(np.add, (kinds < 0) | read("is_fifo") | read("is_pop")) == 0
     for name in ("uid", "is_pool"):
         is_plain &= fold(np.minimum, read(name)) == fold(np.maximum, read(name))

@@ -6,18 +6,18 @@ A step is one event from the journal, and a queue's generation is the number of 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from pyspark.sql import DataFrame
 
-from cqs.events import EventName
+from cqs.events import ABSENT, EventName
 from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
-from spark_jobs.journal.tables import BEGINS, IS_RECEIVE, QUEUE, event_in
+from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, QUEUE, event_in
 
 CALL_COUNTS = ("receives", "empty", "given_back")
 BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")
@@ -37,6 +37,8 @@ class QueueFacts:
     doubts: list[tuple[int, int]] = field(default_factory=list)
     """The generation and time of each purge, and of each purge or deletion with an unknown outcome."""
     deleted_ms: int | None = None
+    begun_ms: dict[int, int] = field(default_factory=dict)
+    """When the purge or deletion of each of those times began, if that is recorded."""
     records: list[tuple[int, int]] = field(default_factory=list)
     """When a server read the time of the oldest stored message (`cqs.node.oldest`), and that time."""
 
@@ -58,9 +60,9 @@ def merge_queue_steps(steps: DataFrame, evidence: Evidence) -> DataFrame:
     ends = f"count_if(NOT {is_record}) OVER (PARTITION BY uid ORDER BY at_ms + if({is_record}, {LOGGED_LATE_MS}, 0))"
     period = f"""CASE WHEN at_ms > {evidence.recorded_ms} THEN at_ms WHEN at_ms <= {evidence.forgotten_ms} THEN -1
         ELSE ends + size(filter(array({boundaries}), ms -> ms <= at_ms)) END"""
-    latest = [f"max({name}) AS {name}" for name in ("at_ms", "generation", "oldest_ms")]
+    latest = [f"max({name}) AS {name}" for name in ("at_ms", "begun_ms", "generation", "oldest_ms")]
     own = steps.where(_OF_A_QUEUE).selectExpr("*", f"{ends} AS ends").selectExpr("*", f"{period} AS period")
-    return aggregate(own, [*QUEUE, "event", "period"], *latest).drop("period")
+    return aggregate(own, [*QUEUE, "event", "outcome", "period"], *latest).drop("period")
 
 
 def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
@@ -82,20 +84,27 @@ def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
         *[f"{end}(if({is_behind}, at_ms, NULL)) AS behind_{end}_ms" for end in ("min", "max")],
         f"max(CASE WHEN {is_empty} AND received_ms > 0 THEN received_ms WHEN {is_asked} THEN at_ms END) AS asked_ms",
         *("max(is_pop OR is_single_delivery) AS has_pops", "max(is_fifo) AS has_fifo", "max(is_pool) AS has_pool"),
+        f"max({event_in(CENSUS)}) AS has_census",
+        f"max({event_in(EventName.DOUBTFUL)}) AS has_doubts",
         "max(run != '' OR sender != '' OR index >= 0) AS has_senders",
         *[f"min({label}) != max({label}) AS has_{name}s" for name, label in labels.items()],
     )
 
 
-def gather_facts(queues: Iterable[dict[str, Any]], steps: Iterable[dict[str, Any]]) -> dict[int, QueueFacts]:
+def gather_facts(queues: Iterable[dict[str, Any]], steps: Sequence[dict[str, Any]]) -> dict[int, QueueFacts]:
     """Returns the facts by uid, from the rows of `summarize_queues` and `merge_queue_steps`."""
     facts = {row["uid"]: QueueFacts(row["account"], row["queue"], row["asked_ms"], row["has_pops"]) for row in queues}
+    settled = {(step["uid"], step["begun_ms"]) for step in steps if step["outcome"]}
     for step in steps:
         queue, at_ms = facts.setdefault(step["uid"], QueueFacts()), step["at_ms"]
+        if step["begun_ms"]:
+            queue.begun_ms[at_ms] = step["begun_ms"]
         match step["event"]:
             case EventName.PURGED:
                 queue.purges.append((step["generation"], at_ms))
-            case EventName.QUEUE_DOUBTFUL:
+            case EventName.QUEUE_DOUBTFUL if step["outcome"] == ABSENT:
+                queue.purges.append((step["generation"] + 1, at_ms))
+            case EventName.QUEUE_DOUBTFUL if (step["uid"], step["begun_ms"]) not in settled:
                 queue.doubts.append((step["generation"], at_ms))
             case EventName.QUEUE_DELETED:
                 queue.deleted_ms = min(queue.deleted_ms or at_ms, at_ms)

@@ -40,8 +40,11 @@ ARRIVED = "arrived"
 STORED = "stored"
 """The step that says that the store has the message."""
 MISSING = "missing"
-"""The step that records when a message was first known to have left the store. The streaming audit adds it when it
-judges a message again."""
+"""The step that says that the store lacked the message by that time."""
+CENSUS = "census"
+"""The step that holds a census of a shard."""
+COUNTED = "counted"
+"""The step that says when a census last counted the message. Its `md5` is the digest of that list."""
 QUEUE = ["account", "queue", "uid"]
 
 
@@ -78,6 +81,9 @@ class Step(NamedTuple):
     shard: int = 0
     count: int = 0  # type: ignore[assignment]
     oldest_ms: int = 0
+    intent: str = ""
+    outcome: str = ""
+    census: str = ""
 
     @property
     def time_ms(self) -> int:
@@ -114,7 +120,7 @@ may be received again before that; so it counts from when it was requested, but 
 def select_steps(events: DataFrame) -> DataFrame:
     """Converts the events to STEPS, and adds a step for the arrival of each moved message in its new queue. Only later
     events tell whether that queue is a pool. The steps of a queue itself have no address. The step of a publish has the
-    publish's id and topic in `message_id`."""
+    publish's id and topic in `message_id`. A record of missing messages becomes a step of each."""
     renamed = {
         "event": f"'{ARRIVED}'",
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
@@ -124,7 +130,11 @@ def select_steps(events: DataFrame) -> DataFrame:
     }
     moved = events.where(event_in(EventName.MOVED))
     arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in Step._fields])
-    own = {"message_id": f"if({event_in(EventName.PUBLISHED)}, publish_id || ' to ' || topic, message_id)"}
+    own = {
+        "address": "explode(if(missing != '', split(missing, ' '), array(address)))",
+        "event": f"CASE WHEN missing != '' THEN '{MISSING}' WHEN census != '' THEN '{CENSUS}' ELSE event END",
+        "message_id": f"if({event_in(EventName.PUBLISHED)}, publish_id || ' to ' || topic, message_id)",
+    }
     steps = events.where("uid != 0").selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
     return union_all(steps, arrivals)
 

@@ -7,7 +7,8 @@ that one batch passes to the next holds only an index of those files:
          └──────────── the whole file ──────────────┘   when a step falls in its range of addresses, or when one of
                                                         its messages may have been purged or lost
 
-Queues are consumed about in order, so a batch takes back few files.
+Queues are consumed about in order, so a batch takes back few files. The index has the digest under which a census
+last counted each group. A census with the same digest changes only that time in the index.
 """
 
 from __future__ import annotations
@@ -15,32 +16,37 @@ from __future__ import annotations
 from collections.abc import Sequence
 from posixpath import dirname
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
+from spark_jobs.checks.census import IS_CENSUS
 from spark_jobs.checks.evidence import Evidence
 from spark_jobs.checks.figures import IS_WAITING, LABELS
 from spark_jobs.checks.queues import QueueFacts, gather_facts, merge_queue_steps
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
-from spark_jobs.common.staging import aggregate, collect_all
-from spark_jobs.journal.tables import QUEUE, STEPS, sent_at_ms
+from spark_jobs.common.staging import aggregate, collect_all, union_all
+from spark_jobs.journal.tables import COUNTED, MISSING, QUEUE, STEPS, sent_at_ms
 
 MESSAGES_A_FILE = 10_000
 """About how many messages a file holds. A smaller backlog is not parked."""
 INDEX = (
     "file string, account string, queue string, uid long, tenant string, run string, shard long, generation long, "
     "is_fifo boolean, is_pool boolean, waiting long, lowest string, highest string, since_ms long, "
-    "sequence long, address string, window_ms long"
+    "sequence long, address string, window_ms long, digest string, counted_ms long"
 )
 """The schema of the index. `sequence` and `address` are those of the group's first message, which stands for the others
 in checks of order."""
+_SHARD = ["uid", "generation", "shard"]
+_CENSUS = "read_ms long, start string, end string, minutes array<array<string>>"
+"""A `cqs.census.Census`. A minute has its time, its count, its digest and its list."""
 
 
 def can_park(settled_ms: int) -> str:
     """Returns the SQL condition that a message only counts as acknowledged and waiting until its next event."""
-    return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND last_ms <= {settled_ms}"
+    is_quiet = f"last_ms <= {settled_ms} AND NOT array_contains(steps.event, '{MISSING}')"
+    return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND {is_quiet}"
 
 
 def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame:
@@ -49,9 +55,11 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
     own.repartitionByRange(count // MESSAGES_A_FILE, "uid", "address").write.mode("overwrite").parquet(path)
     written = messages.sparkSession.read.schema(STEPS).parquet(escape_glob(path))
     places = written.selectExpr("address", f"'{number}/' || _metadata.file_name AS file").distinct()
+    counted = f"get(filter(steps, step -> step.event = '{COUNTED}'), 0)"
     index = aggregate(
-        messages.join(places, "address"),
-        ["file", *LABELS, "shard", "generation", "is_fifo", "is_pool", "window_ms"],
+        messages.selectExpr("*", f"{counted}.md5 AS digest", f"{counted}.at_ms AS counted_ms").join(places, "address"),
+        ["file", *LABELS, "shard", "generation", "is_fifo", "is_pool", "window_ms", "digest"],
+        "max(counted_ms) AS counted_ms",
         *("count(*) AS waiting", "min(address) AS lowest", "max(address) AS highest"),
         *(f"min(greatest(sent_ms, {sent_at_ms()})) AS since_ms", "min(struct(sequence, address)) AS first"),
     )
@@ -59,13 +67,14 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
 
 
 def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list[str]:
-    """Finds the files that a batch must take back: those with a message that a new step or an event of its queue may
-    change, and those that an older version indexed without `window_ms`."""
+    """Finds the files that a batch must take back: those with a message that a new step, a census or another event of
+    its queue may change, and those that an older version indexed without `window_ms`."""
     least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "generation", "window_ms")]
     ranges = aggregate(index, ["file", "uid"], *least, "max(highest) AS highest")
     new = steps.where("is_new").select("uid", "address")
     named = new.join(F.broadcast(ranges), "uid").where("address BETWEEN lowest AND highest")
-    rows = collect_all(named=named.select("file").distinct(), ranges=ranges, steps=merge_queue_steps(steps, evidence))
+    named = union_all(named.select("file"), _select_changed(index, _select_censuses(steps, evidence)))
+    rows = collect_all(named=named.distinct(), ranges=ranges, steps=merge_queue_steps(steps, evidence))
     facts, touched = gather_facts((), rows["steps"]), {row["file"] for row in rows["named"]}
     for row in rows["ranges"]:
         queue = facts.get(row["uid"]) or QueueFacts()
@@ -73,6 +82,31 @@ def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list
         if is_emptied or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
             touched.add(row["file"])
     return sorted(touched)
+
+
+def _select_censuses(steps: DataFrame, evidence: Evidence) -> DataFrame:
+    settled = steps.where(f"{IS_CENSUS} AND at_ms <= {evidence.recorded_ms}")
+    return settled.selectExpr(*_SHARD, f"inline(array(from_json(census, '{_CENSUS}')))")
+
+
+def _select_changed(index: DataFrame, censuses: DataFrame) -> DataFrame:
+    """Selects the files with a minute that a census lacks, or lists with another digest."""
+    by = ["file", *_SHARD, "window_ms", "digest"]
+    groups = aggregate(index, by, "min(lowest) AS lowest", "max(highest) AS highest")
+    is_same = "get(one, 0) = string(window_ms) AND (get(one, 2) <=> digest OR coalesce(get(one, 3), '') = '')"
+    is_changed = f"start <= highest AND lowest < end AND NOT exists(minutes, one -> {is_same})"
+    return groups.join(censuses, _SHARD).where(is_changed).select("file")
+
+
+def note_counts(index: DataFrame, steps: DataFrame, evidence: Evidence) -> DataFrame:
+    """Returns the index with the times at which the censuses among these steps have counted its groups."""
+    minutes = _select_censuses(steps, evidence).selectExpr("read_ms", "explode(minutes) AS one")
+    counts = aggregate(minutes.selectExpr("read_ms", "get(one, 2) AS digest"), ["digest"], "max(read_ms) AS read_ms")
+    return (
+        index.join(counts, "digest", "left")
+        .withColumn("counted_ms", F.greatest("counted_ms", "read_ms"))
+        .drop("read_ms")
+    )
 
 
 def select_first(index: DataFrame) -> DataFrame:
@@ -87,9 +121,12 @@ def select_unfinished(index: DataFrame) -> DataFrame:
     return index.where("is_fifo").selectExpr(*QUEUE, "generation", "tenant", "address", "sequence", *sent)
 
 
-def read_files(spark: SparkSession, folder: str, names: Sequence[str]) -> DataFrame:
-    """Reads the parked steps in these files of the backlog."""
-    return spark.read.schema(STEPS).parquet(*(escape_glob(f"{folder}/{name}") for name in names))
+def read_files(index: DataFrame, folder: str, names: Sequence[str]) -> DataFrame:
+    """Reads the parked steps in these files of the backlog, with the times of their last counts from the index."""
+    steps = index.sparkSession.read.schema(STEPS).parquet(*(escape_glob(f"{folder}/{name}") for name in names))
+    counts = aggregate(index.where(F.col("file").isin(*names)), ["digest"], "max(counted_ms) AS counted_ms")
+    steps = steps.join(F.broadcast(counts), F.expr(f"event = '{COUNTED}' AND md5 = digest"), "left")
+    return steps.withColumn("at_ms", F.greatest("at_ms", "counted_ms")).select(*STEPS.names)
 
 
 def remove_files(folder: str, names: Sequence[str]) -> None:

@@ -22,7 +22,7 @@ from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from cqs.statement import Status
-from spark_jobs.checks import accounts
+from spark_jobs.checks import accounts, census
 from spark_jobs.checks.accounts import IS_NOTABLE, WINDOW, WINDOWS, add_windows, count_windows
 from spark_jobs.checks.evidence import MISSING_NODE, Doubt
 from spark_jobs.checks.figures import LABELS
@@ -35,7 +35,7 @@ from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.tables import CHANGES, QUEUE, TIME_MS, event_in
 from spark_jobs.stream import backlog, order, state
 from spark_jobs.stream.checkpoint import VERSION, StateDirectory, StateMetadata
-from spark_jobs.stream.corrections import Reopened, Span, list_changed_times, reopen
+from spark_jobs.stream.corrections import Reopened, Span, list_changed_times, read_censuses, reopen
 from spark_jobs.stream.figures import collect_figures, find_period
 from spark_jobs.stream.migration import read_steps
 from spark_jobs.stream.tables import TableChanges, name_partition
@@ -70,7 +70,7 @@ class Batch:
         self.here.write("queues", merge_queue_steps(steps, judged.evidence))
         prior = union_all(self.before.read("findings", to_spark(FINDINGS)), *([reopened.findings] if reopened else []))
         messages, found = self._find(judged, parked, prior)
-        self._keep_open(messages, parked)
+        self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence))
         changes = self._count_windows(messages, found, parked, reopened)
         is_late = f"{event_in(*CHANGES, EventName.GIVEN_BACK)} AND {TIME_MS} <= {self.then.mark_ms}"
         shown = {one.address for one in self.then.ledger.examples} | {one["address"] for one in self.then.lost}
@@ -109,7 +109,13 @@ class Batch:
             taken = backlog.find_touched(parked, steps, self.now.to_evidence(self.delays))
         if taken:
             resize(count + len(taken) * backlog.MESSAGES_A_FILE)
-            steps = union_all(steps, backlog.read_files(spark, f"{self.here.output}/backlog", taken))
+            steps = union_all(steps, backlog.read_files(parked, f"{self.here.output}/backlog", taken))
+        if self.then.has_backlog:
+            counted = backlog.note_counts(parked, steps, self.now.to_evidence(self.delays))
+            parked = materialize(counted, f"{self.stage}/parked")
+        if late:
+            until_ms = self.then.to_evidence(self.delays).recorded_ms
+            steps = union_all(steps, read_censuses(self.tables, min(late)[0], until_ms))
         behind = summarize_queues(steps.where("is_new"), self.now.to_evidence(self.delays)).select(*BEHIND).collect()
         self.now = replace(self.now.with_inferred(doubt_clocks(behind)), taken_back=taken)
         if reopened := reopen(self.tables, steps, self.then, list_changed_times(self.then, self.now), late, self.stage):
@@ -151,8 +157,8 @@ class Batch:
         found = union_all(found.drop("is_closed"), kept).join(messages.select("address", "is_closed"), "address")
         return messages, materialize(found, f"{self.stage}/kept")
 
-    def _keep_open(self, messages: DataFrame, index: DataFrame) -> None:
-        """Writes the steps of open messages, and parks the waiting ones if they are many."""
+    def _keep_open(self, messages: DataFrame, index: DataFrame, censuses: DataFrame) -> None:
+        """Writes these censuses and the steps of open messages, and parks the waiting ones if they are many."""
         can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
         has_backlog = self.then.has_backlog and not index.isEmpty()
         if (count := (waiting := messages.where(can_park)).count()) >= backlog.MESSAGES_A_FILE:
@@ -160,7 +166,7 @@ class Batch:
             still_open, has_backlog = still_open.where(f"NOT ({can_park})"), True
         if has_backlog:
             self.here.write("backlog", index)
-        self.here.write("open", still_open.selectExpr("inline(steps)"))
+        self.here.write("open", union_all(still_open.selectExpr("inline(steps)"), censuses))
         self.now = replace(self.now, has_backlog=has_backlog)
 
     def _count_windows(

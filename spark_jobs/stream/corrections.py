@@ -4,7 +4,8 @@ was already judged. Each cause on the left reopens the messages on the right:
 
     a step of a closed message          that message: a late file, a second delete, a resurrection
     a gap or fault of a settled time    the messages with a finding that it may change
-    a late file                         the FIFO messages of its time too, since each may have overtaken another
+    a late file                         the FIFO messages of its time too, since each may have overtaken another;
+                                        and those purged or expired since, which its censuses may show lost
 
 The table `messages` holds their steps. Their rows leave the tables, and their counts are subtracted.
 """
@@ -22,7 +23,7 @@ from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import FINDINGS
 from spark_jobs.checks.messages import add_steps
 from spark_jobs.common.staging import aggregate, materialize, to_spark, union_all
-from spark_jobs.journal.tables import MISSING, sent_at_ms
+from spark_jobs.journal.tables import DEFAULTS, EVENTS, MISSING, select_steps, sent_at_ms
 from spark_jobs.stream.checkpoint import StateMetadata
 from spark_jobs.stream.tables import TableChanges, name_partition
 
@@ -39,7 +40,8 @@ class Reopened:
     def select_steps(self) -> DataFrame:
         """Selects the messages' steps. It adds a step that says when a missing message was found missing, because the
         server's record that showed this has since been merged with later records."""
-        missing = self.messages.where(f"is_missing AND NOT array_contains(steps.event, '{MISSING}')")
+        is_noted = f"exists(steps, step -> step.event = '{MISSING}' AND step.at_ms = missing_ms)"
+        missing = self.messages.where(f"missing_ms IS NOT NULL AND NOT {is_noted}")
         reminders = missing.selectExpr("address", "uid", f"'{MISSING}' AS event", "missing_ms AS at_ms")
         return union_all(self.messages.selectExpr("inline(steps)"), reminders)
 
@@ -53,6 +55,12 @@ def list_changed_times(then: StateMetadata, now: StateMetadata) -> list[Span]:
         return {(start, min(end, then.settled_ms), what) for start, end, what in spans if start <= then.settled_ms}
 
     return [(start, end) for start, end, _ in describe(then) ^ describe(now) if end > then.forgotten_ms]
+
+
+def read_censuses(tables: TableChanges, from_ms: int, until_ms: int) -> DataFrame:
+    """Reads the censuses of that time again from the table `events`, as steps, for the messages of a late file."""
+    events = tables.read("events", to_spark(EVENTS), tables.list_partitions("events", from_ms, until_ms))
+    return select_steps(events.where(f"census != '' AND at_ms BETWEEN {from_ms} AND {until_ms}").fillna(DEFAULTS))
 
 
 def reopen(
@@ -70,14 +78,15 @@ def reopen(
     wanted = aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")
     if changed:
         found = tables.read("findings", to_spark(FINDINGS), tables.list_partitions("messages"))
-        found = found.where(f"{IS_NOTABLE} AND found_ms >= {min(changed)[0] - HOUR_MS}")
+        found = found.where(f"({IS_NOTABLE} OR cause != '') AND found_ms >= {min(changed)[0] - HOUR_MS}")
         wanted = union_all(wanted, found.selectExpr("explode(array_remove(array(address, other), '')) AS address"))
     times = [ms or 0 for (ms,) in wanted.selectExpr(f"{sent_at_ms()} DIV {HOUR_MS} * {HOUR_MS}").distinct().collect()]
     hours, schema = set(map(name_partition, times)), to_spark(add_steps())
     if late:
         from_ms, until_ms = min(late)[0], max(end for _, end in late)
         hours |= tables.list_partitions("messages", from_ms - HOUR_MS, until_ms)
-        is_near = f"is_fifo AND last_ms >= {from_ms} AND window_ms <= {until_ms}"
+        is_removed = f"fate NOT IN ('deleted', 'moved') AND ended_ms >= {from_ms}"
+        is_near = f"(is_fifo AND last_ms >= {from_ms} OR {is_removed}) AND window_ms <= {until_ms}"
         wanted = union_all(wanted, tables.read("messages", schema, hours).where(is_near).select("address"))
     if not hours:
         return None

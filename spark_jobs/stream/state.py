@@ -37,7 +37,7 @@ from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.order import ORDER_COUNTS
 from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.common.staging import aggregate, union_all
-from spark_jobs.journal.tables import QUEUE, event_in
+from spark_jobs.journal.tables import CENSUS, QUEUE, event_in
 
 _FOUND = (
     *(Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER),
@@ -61,9 +61,9 @@ _EXACT_BITS = 11
 
 def clamp_times(steps: DataFrame, clock_ms: int, limit_ms: int) -> DataFrame:
     """Corrects the steps that are dated in the future. A step that is dated after the limit gets the time at which it
-    is read, or it would not settle. Such a record of the oldest message is left out, since it would cover messages that
+    is read, or it would not settle. Such a record of what is stored is left out, since it would cover messages that
     are not sent yet."""
-    kept = steps.where(f"at_ms <= {limit_ms} OR NOT {event_in(EventName.ALIVE)}")
+    kept = steps.where(f"at_ms <= {limit_ms} OR NOT {event_in(EventName.ALIVE, CENSUS)}")
     return kept.withColumn("at_ms", F.expr(f"if(at_ms > {limit_ms}, {clock_ms}, at_ms)"))
 
 

@@ -136,7 +136,7 @@ def test_what_a_purge_of_unknown_outcome_may_have_ended_is_not_lost(audits: dict
     assert judge_queue(found, "purged")[0] == lost | {"perhaps ended": 2}
     assert judge_queue(found, "other")[0] == {"not received": 1} | ({"lost": 1} if has_store else {})
     assert found.verdict.state is State.VIOLATED
-    assert any(reason.startswith("3 messages may have ended without a record") for reason in found.verdict.reasons)
+    assert any(reason.startswith("3 missing messages are undecided") for reason in found.verdict.reasons)
 
 
 @pytest.mark.parametrize("has_store", [True, False])
@@ -161,7 +161,7 @@ def test_what_is_gone_for_a_doubtful_end_is_not_lost_whichever_clock_says_when(
 ) -> None:
     kinds, verdict = judge_queue(audits[has_store], "ended")
 
-    assert kinds == {"not due yet": 2}
+    assert kinds == {"not due yet": 1 if has_store else 2}
     assert verdict.state is (State.PROVEN if has_store else State.UNPROVEN)
 
 
@@ -171,7 +171,7 @@ def test_message_that_was_received_and_is_gone_is_lost_though_its_send_is_not_re
     _, verdict = judge_queue(audits[True], "unsent.fifo")
 
     assert (verdict.state, verdict.lost) == (State.VIOLATED, 1)
-    assert detail_in(audits[True], "unsent.fifo") == "received, but its send is not recorded"
+    assert detail_in(audits[True], "unsent.fifo") == "its send is not recorded, but it was seen later"
 
 
 def test_loss_of_all_queues_counts_each_message_once(audits: dict[bool, Audit]) -> None:

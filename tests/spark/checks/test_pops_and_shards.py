@@ -58,7 +58,7 @@ class Run:
         bench.cache.fail("remove", CacheUnavailable("no response"), is_done=True)
         assert await bench.receive(queue) == []
         await bench.engine.coherence.repair.step()
-        self.expect(Kind.LOST_TO_POP, await self.send(queue), loss.IN_DOUBT)
+        self.expect(Kind.LOST_TO_POP, await self.send(queue), loss.UNKNOWN_POP)
         bench.store.fail("delete", OutcomeUnknown("no response"), is_done=True)
         with pytest.raises(OutcomeUnknown):
             await bench.receive(queue)
@@ -119,13 +119,13 @@ def test_second_pop_and_losses_without_a_fault_are_violations(spark, tmp_path):
     assert (sharded["placed"], sharded["out_of_order"]) == (24, 0)
 
 
-def test_store_tells_what_a_killed_node_has_popped_and_explains_no_other_loss(spark, tmp_path):
+def test_gap_leaves_a_missing_message_undecided_with_single_delivery_too(spark, tmp_path):
     run = Run(tmp_path)
 
     async def play():
         await run.play()
         await run.lose(await run.bench.create("ordinary"), Kind.PERHAPS_ENDED, loss.IN_A_GAP)
-        await run.lose(await run.bench.create("never-popped", SINGLE), Kind.LOST_TO_POP, loss.UNRECORDED)
+        await run.lose(await run.bench.create("never-popped", SINGLE), Kind.PERHAPS_ENDED, loss.IN_A_GAP)
         run.stored.append((run.queue, await run.send(run.queue)))
 
     asyncio.run(play())
@@ -134,4 +134,4 @@ def test_store_tells_what_a_killed_node_has_popped_and_explains_no_other_loss(sp
 
     found = run.audit(spark)
 
-    assert (found.verdict.state, found.statement.undecided) == (State.UNPROVEN, 1)
+    assert (found.verdict.state, found.statement.undecided) == (State.UNPROVEN, 2)

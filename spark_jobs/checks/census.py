@@ -1,0 +1,166 @@
+"""Tells each message what the censuses (`cqs.census`) say of it, as two steps: when it was last counted, and when it
+was first missing. A step is one event from the journal, and an address is a message's time-ordered id.
+
+A census is shuffled with the steps of its range and sorted by the range's start. So an executor meets it before those
+messages, and the driver never sees it:
+
+    by address    census [a, f) · steps of a · steps of c · census [d, h) · steps of e · …
+
+The streaming audit keeps the two steps with the message, and needs a census only until its time is settled. The step
+COUNTED has the digest of the list that named the message, by which a later census counts it without a list.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from operator import attrgetter
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+
+from cqs import ids
+from cqs.census import MINUTE_MS, Census, decode_census
+from cqs.events import ABSENT, EventName
+from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
+from spark_jobs.checks.history import find_stored_ms, parse_address_ms
+from spark_jobs.common.staging import is_small, partition_by
+from spark_jobs.journal.tables import CENSUS, COUNTED, MISSING, STORED, Step, event_in, sent_at_ms
+
+IS_CENSUS = event_in(CENSUS)
+_BUCKETS_MIN = 32
+_PLACE = ("address", "account", "queue", "uid", "generation", "shard", "is_pool")
+_Shard = tuple[int, int, int]
+"""The uid of a queue, its generation, and the number of a shard."""
+
+
+def sort_steps(steps: DataFrame, fields: Sequence[str], *, has_census: bool) -> DataFrame:
+    """Returns these fields of the messages' steps, partitioned and sorted by address, with the censuses among them. The
+    seconds are dealt out to buckets in turn, and a census goes to each bucket that has a second of its range."""
+    if not has_census:
+        return partition_by(steps.where("address != ''").select(*fields), "address").sortWithinPartitions("address")
+    start, end = (f"if({IS_CENSUS}, get_json_object(census, '$.{name}'), address)" for name in ("start", "end"))
+    others = [name for name in (*fields, "census") if name != "address"]
+    rows = steps.where(f"address != '' OR {IS_CENSUS}").selectExpr(f"{start} AS address", *others)
+    if is_small(rows):
+        return rows.coalesce(1).sortWithinPartitions("address")
+    count = max(_BUCKETS_MIN, 2 * int(rows.sparkSession.conf.get("spark.sql.shuffle.partitions") or 0))
+    first, last = (f"coalesce({sent_at_ms(address)} DIV 1000, 0)" for address in ("address", end))
+    seconds = f"sequence({first}, greatest({first}, least({last}, {first} + {count - 1})))"
+    dealt = rows.selectExpr("*", f"explode({seconds}) AS second")
+    return dealt.repartition(dealt["second"] % count).drop("second").sortWithinPartitions("address")
+
+
+def select_unsettled(steps: DataFrame, evidence: Evidence) -> DataFrame:
+    """Selects the censuses that do not count yet, which the next batch of a stream needs again."""
+    return steps.where(f"{IS_CENSUS} AND at_ms > {evidence.recorded_ms}").select(*Step._fields)
+
+
+@dataclass(slots=True)
+class _Reads:
+    """Holds the censuses that found the same messages in the same part of a minute."""
+
+    times: list[int] = field(default_factory=list)
+    """When each began, in order."""
+    lists: list[tuple[int, int]] = field(default_factory=list)
+    """When each one that names its messages, or has none, began and was recorded."""
+    addresses: set[str] = field(default_factory=set)
+
+
+class Censuses:
+    """Holds the censuses that an executor has met, until it has passed their ranges."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._records: dict[_Shard, dict[tuple[int, int, str], Census]] = defaultdict(dict)
+        """By when they began, when they were recorded, and their start. A census may come more than once."""
+        self._minute_ms = 0
+        self._reads: dict[_Shard, dict[tuple[str, str, str], _Reads]] = {}
+        """What the records say of that minute, by start, end and digest."""
+
+    def take_from(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        """Keeps the censuses among these sorted steps, and yields the other steps."""
+        for batch in batches:
+            is_census = pc.equal(batch["event"], CENSUS)
+            for row in batch.filter(is_census).to_pylist():
+                if row["at_ms"] <= self._evidence.recorded_ms:
+                    with suppress(ValueError):  # The file's checksum shows a text that was changed.
+                        census, shard = decode_census(row["census"]), (row["uid"], row["generation"], row["shard"])
+                        self._records[shard][census.read_ms, row["at_ms"], census.start] = census
+                        self._reads.pop(shard, None)
+            yield batch.filter(pc.invert(is_census)) if is_census.true_count else batch
+
+    def forget_until(self, address: str) -> None:
+        """Drops the censuses that cover nothing above this address."""
+        for shard, records in self._records.items():
+            self._records[shard] = {key: census for key, census in records.items() if census.end > address}
+
+    def look_up(self, steps: Sequence[Step]) -> list[Step]:
+        """Returns the steps COUNTED and MISSING of the message that has these steps, as far as they are news."""
+        own = [step for step in steps if step.event not in (EventName.PUBLISHED, STORED, MISSING)]
+        if not (self._records and own) or any(_is_consumed(step, own) for step in own):
+            return []
+        place, stored_ms = min(own, key=lambda step: step.event == EventName.DEDUPLICATED), find_stored_ms(own)
+        if stored_ms is None and any(step.outcome == ABSENT for step in own):
+            return []
+        address, shard = place.address, (place.uid, place.generation, place.shard)
+        known = next((step for step in own if step.event == COUNTED), Step(md5="none"))
+        counting, others = dict[tuple[str, str, str], list[int]](), []
+        for (start, end, digest), reads in self._find_reads(shard, address).items():
+            if digest == known.md5 or address in reads.addresses:
+                counting[start, end, digest] = reads.times
+            elif start <= address < end:
+                others.append(reads.lists)
+
+        firsts = filter(None, [stored_ms, *(times[0] for times in counting.values())])
+        since_ms = min(firsts, default=place.at_ms + WRITE_MS_MAX) + self._evidence.skew_ms
+        absences = [lists[at][1] for lists in others if (at := bisect_left(lists, (since_ms + 1,))) < len(lists)]
+        known_gone_ms = min((step.at_ms for step in steps if step.event == MISSING), default=1 << 62)
+        gone_ms = min([known_gone_ms, *absences])
+        sightings = [(times[at - 1], key[2]) for key, times in counting.items() if (at := bisect_left(times, gone_ms))]
+        seen_ms, digest = max(sightings, default=(0, ""))
+        new = Step(**{name: getattr(place, name) for name in _PLACE})
+        return [
+            *[new._replace(event=COUNTED, at_ms=seen_ms, md5=digest)] * (seen_ms > known.at_ms),
+            *[new._replace(event=MISSING, at_ms=gone_ms)] * (gone_ms < known_gone_ms),
+        ]
+
+    def _find_reads(self, shard: _Shard, address: str) -> dict[tuple[str, str, str], _Reads]:
+        from_ms = parse_address_ms(address) // MINUTE_MS * MINUTE_MS
+        if from_ms != self._minute_ms:
+            self._minute_ms, self._reads = from_ms, {}
+        if shard not in self._reads:
+            self._reads[shard] = _read_minute(self._records.get(shard, {}), from_ms)
+        return self._reads[shard]
+
+
+def _is_consumed(step: Step, steps: Sequence[Step]) -> bool:
+    """Returns whether the step ends its message whatever a census says."""
+    is_delete = step.event == EventName.DELETED
+    return step.event == EventName.MOVED or (is_delete and any(other.received_ms for other in steps))
+
+
+def _read_minute(records: dict[tuple[int, int, str], Census], from_ms: int) -> dict[tuple[str, str, str], _Reads]:
+    """Gathers what the censuses of a shard say of one minute. A damaged list counts as left out."""
+    lowest, above = (ids.text_of(ids.first_at(ms)) for ms in (from_ms, from_ms + MINUTE_MS))
+    found: dict[tuple[str, str, str], _Reads] = defaultdict(_Reads)
+    lists: dict[str, set[str]] = defaultdict(set)
+    for (read_ms, at_ms, _), census in sorted(records.items()):
+        if (start := max(census.start, lowest)) >= (end := min(census.end, above)):
+            continue
+        at = bisect_left(census.minutes, from_ms, key=attrgetter("from_ms"))
+        minute = next((one for one in census.minutes[at : at + 1] if one.from_ms == from_ms), None)
+        digest = minute.digest if minute else ""
+        reads = found[start, end, digest]
+        reads.addresses = lists[digest]
+        reads.times.append(read_ms)
+        if minute and not reads.addresses:
+            with suppress(ValueError):
+                reads.addresses.update(ids.texts_of(minute.list_addresses() or ()))
+        if not minute or (minute.packed and reads.addresses):
+            reads.lists.append((read_ms, at_ms))
+    return found

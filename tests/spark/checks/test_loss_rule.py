@@ -1,0 +1,203 @@
+"""The rule for loss, on the steps of a few messages. Each case is judged at once, and step by step as a stream does.
+Runs without Spark. Times are in seconds."""
+
+from dataclasses import replace
+
+import pyarrow as pa
+import pytest
+
+from cqs import ids
+from cqs.census import build_census, decode_census, encode_census
+from spark_jobs.checks.evidence import Doubt, Evidence
+from spark_jobs.checks.fifo import TIMELINE_ORDER, _check_group
+from spark_jobs.checks.messages import add_steps, judge_batches
+from spark_jobs.checks.queues import gather_facts
+from spark_jobs.journal.tables import Step, to_arrow
+
+A, B = ids.first_at(100_000), ids.first_at(100_001)
+LOST, ENDED, OPEN, UNDECIDED = "lost", "ended", "open", "undecided"
+
+
+def step(event, at_s, address=A, **more):
+    if event in ("received", "from_store"):
+        more |= {"received_ms": at_s * 1_000, "hidden_until_ms": (at_s + 30) * 1_000, "receive_number": at_s}
+    text = ids.text_of(address) if address else ""
+    return Step(text, event, at_ms=at_s * 1_000, number=at_s, call=at_s, queue="q", uid=7, **more)
+
+
+def census(at_s, *addresses, is_listed=True, start=0, end=ids.END, **place):
+    known = [] if is_listed else [one.digest for one in build_census(0, start, end, addresses).minutes]
+    text = encode_census(build_census(at_s * 1_000 - 500, start, end, addresses, known))
+    return step("census", at_s, census=text, **place)._replace(address=ids.text_of(start))
+
+
+def intent(name, begun_s, outcome="", read_s=0, address=A):
+    event = "doubtful" if address else "queue_doubtful"
+    first = step(event, begun_s + 1, address, intent=name, begun_ms=begun_s * 1_000)
+    return [first, *[first._replace(outcome=outcome, at_ms=read_s * 1_000)] * bool(outcome)]
+
+
+def purge(at_s, **more):
+    return step("purged", at_s, None, generation=1, **more)
+
+
+def crash(from_s, until_s):
+    return Doubt("kill", "the crash of a", from_s * 1_000, until_s * 1_000)
+
+
+def judge_at_once(steps, evidence):
+    facts = gather_facts((), [one._asdict() for one in steps if not one.address])
+    table = pa.Table.from_pylist([one._asdict() for one in sorted(steps) if one.address], to_arrow(Step))
+    batches = judge_batches(table.to_batches(2), facts, evidence, add_steps())
+    return {ids.parse(row["address"]): row for batch in batches for row in batch.to_pylist()}
+
+
+def judge_in_turn(steps, evidence):
+    """Gives each census to one batch only, and judges a closed message again only for a step of its own."""
+    rows, of_queue = {}, []
+    for new in sorted(steps, key=lambda one: one.at_ms):
+        again = [row for row in rows.values() if not row["is_closed"] or row["address"] == new.address]
+        kept = [Step(**one) for row in again for one in row["steps"]]
+        rows |= judge_at_once([*kept, *of_queue, new], replace(evidence, settled_ms=new.at_ms, recorded_ms=new.at_ms))
+        of_queue += [new] * (not new.address)
+    return rows
+
+
+def judge(*parts):
+    steps, gaps = ([one for one in parts if isinstance(one, kind)] for kind in (Step, Doubt))
+    evidence = Evidence(is_live=True, recorded_ms=10**7, doubts=gaps)
+    whole, in_turn = judge_at_once(steps, evidence), judge_in_turn(steps, evidence)
+    for name in ("state", "fate", "findings", "is_closed"):
+        assert {key: row[name] for key, row in whole.items()} == {key: row[name] for key, row in in_turn.items()}
+    return whole
+
+
+SENT, COUNTED, GONE = step("sent", 101), census(200, A, B), census(900, B)
+CASES = {
+    "counted": (OPEN, COUNTED),
+    "not in its minute's list": (LOST, COUNTED, GONE),
+    "its minute is empty": (LOST, census(900)),
+    "sent during the read": (OPEN, census(101)),
+    "outside the range": (OPEN, census(900, start=B), census(901, end=A)),
+    "another shard or generation": (OPEN, census(900, shard=1), census(901, generation=1)),
+    "a digest whose list was missed": (OPEN, COUNTED, census(900, B, is_listed=False)),
+    "the list comes again": (LOST, census(300, B, is_listed=False), GONE),
+    "a damaged census": (OPEN, GONE._replace(census="{")),
+    "a server misses it": (LOST, step("missing", 300)),
+    "another server has expired it": (ENDED, step("missing", 300), step("expired", 302)),
+    "the cache delivers it all the same": (ENDED, GONE, step("received", 950), step("deleted", 951)),
+    "purged later": (LOST, GONE, purge(950)),
+    "purged right after": (LOST, GONE, purge(902, begun_ms=901_000)),
+    "expired later": (LOST, GONE, step("expired", 950)),
+    "purged before": (ENDED, purge(800), GONE),
+    "counted after a gap": (LOST, COUNTED, crash(300, 310), census(400, A, B, is_listed=False), GONE),
+    "not counted after a gap": (UNDECIDED, COUNTED, crash(300, 310), GONE),
+    "a gap after the loss": (LOST, GONE, crash(950, 960), census(1_000)),
+    "an unread intent": (OPEN, *intent("delete", 300)),
+    "an intent, and gone": (ENDED, *intent("move", 300), GONE),
+    "an intent that took effect": (ENDED, *intent("expire", 300, "absent", 310)),
+    "a pop that took effect": (ENDED, *intent("pop", 300, "absent", 310)),
+    "an intent that failed": (LOST, *intent("delete", 300, "stored", 310), GONE),
+    "a second intent": (ENDED, *intent("delete", 300, "stored", 310), *intent("delete", 400), GONE),
+    "counted while the write is under way": (ENDED, *intent("delete", 190), COUNTED, GONE),
+    "counted after an intent": (LOST, *intent("delete", 150), COUNTED, GONE),
+    "counted before a late read": (LOST, *intent("delete", 150, "absent", 950), COUNTED, GONE),
+    "from the cache after an intent": (ENDED, *intent("delete", 150), step("received", 200), GONE),
+    "from the store after an intent": (LOST, *intent("delete", 150), step("from_store", 200), GONE),
+    "an intent after the loss": (LOST, GONE, *intent("move", 950, "absent", 960)),
+    "an intent to add it": (LOST, *intent("add", 101), GONE),
+    "an older server's doubt": (ENDED, step("doubtful", 300), GONE),
+    "counted after an older server's doubt": (LOST, step("doubtful", 150), COUNTED, GONE),
+    "a purge that took effect": (ENDED, *intent("", 300, "absent", 400, None)),
+    "a purge that failed": (LOST, *intent("", 300, "stored", 400, None), GONE),
+    "an unread purge": (UNDECIDED, *intent("", 300, address=None), GONE),
+    "counted after an unread purge": (LOST, *intent("", 150, address=None), COUNTED, GONE),
+    "shown again in a gap": (ENDED, step("received", 300), crash(301, 302), step("received", 310), purge(320)),
+}
+CONSUMED = step("received", 300), step("deleted", 301)
+UNSENT = {
+    "never seen": ("", *intent("add", 100), GONE),
+    "found absent": ("", *intent("add", 100, "absent", 140), GONE),
+    "found stored": (OPEN, *intent("add", 100, "stored", 110)),
+    "found stored, and gone": (LOST, *intent("add", 100, "stored", 110), GONE),
+    "counted, and gone": (LOST, *intent("add", 100), COUNTED, GONE),
+    "counted, and purged": (ENDED, *intent("add", 100), COUNTED, purge(300)),
+    "consumed": (ENDED, *intent("add", 100), *CONSUMED),
+    "acknowledged to a repeat": (OPEN, *intent("add", 100), step("deduplicated", 110)),
+    "acknowledged to a repeat, and gone": (LOST, *intent("add", 100), step("deduplicated", 110), GONE),
+    "sent in a gap, and consumed": (ENDED, crash(99, 102), *CONSUMED),
+    "sent in a gap, received and gone": (LOST, crash(99, 102), CONSUMED[0], GONE),
+}
+
+
+def list_notable(row):
+    return [(one["kind"], one["status"]) for one in row["findings"] if one["status"] in ("violation", "undecided")]
+
+
+@pytest.mark.parametrize("name", [*CASES, *UNSENT])
+def test_message_gets_one_state_and_only_the_finding_of_that_state(name):
+    state, *parts = UNSENT.get(name) or (*CASES[name], SENT)
+
+    row = judge(*parts)[A]
+
+    notable = {LOST: [("lost", "violation")], UNDECIDED: [("perhaps ended", "undecided")]}.get(state, [])
+    assert (row["state"], list_notable(row), row["is_closed"]) == (state, notable, state != OPEN)
+    assert row["is_known"] == (name in CASES or name.startswith("acknowledged"))
+
+
+def test_loss_is_dated_by_the_first_record_that_shows_it():
+    [found] = judge(SENT, GONE, census(1_000), step("missing", 1_100))[A]["findings"]
+
+    assert (found["at_ms"], found["found_ms"]) == (101_000, 900_000)
+
+
+def test_census_counts_only_once_its_time_is_settled():
+    assert judge_at_once([SENT, GONE], Evidence(is_live=True, recorded_ms=899_000))[A]["state"] == OPEN
+
+
+def test_damaged_list_shows_no_loss():
+    packed = decode_census(GONE.census).minutes[0].packed
+
+    assert judge(SENT, GONE._replace(census=GONE.census.replace(packed, "AAAA")))[A]["state"] == OPEN
+
+
+def test_waiting_message_keeps_one_step_for_all_its_counts():
+    counts = [census(at_s, A, B, is_listed=False) for at_s in range(300, 900, 60)]
+
+    kept = judge_in_turn([SENT, COUNTED, *counts], Evidence(is_live=True))[A]["steps"]
+
+    assert sorted((one["at_ms"], one["event"]) for one in kept) == [(101_000, "sent"), (839_500, "counted")]
+
+
+def test_gap_at_another_time_does_not_stand_for_a_send():
+    assert list_notable(judge(crash(50, 60), *CONSUMED)[A]) == [("unexpected", "violation")]
+
+
+@pytest.mark.parametrize("known", [{"has_store": True}, {"is_drained": True}, {}])
+@pytest.mark.parametrize("name", ["purged later", "expired later", "counted after a gap", "an intent, and gone"])
+def test_batch_audit_of_stopped_servers_agrees(name, known):
+    state, *parts = CASES[name]
+    steps, gaps = ([one for one in parts if isinstance(one, kind)] for kind in (Step, Doubt))
+
+    assert judge_at_once([SENT, *steps], Evidence(doubts=gaps, **known))[A]["state"] == state
+
+
+@pytest.mark.parametrize(
+    ("first", "gaps", "expected"),
+    [
+        ([], [], ["violation"]),
+        (intent("add", 101, "stored", 150), [], ["violation"]),
+        (intent("delete", 299, "absent", 400), [], []),
+        (intent("move", 301, "absent", 400), [], []),
+        ([census(200, B)], [], []),
+        ([GONE], [crash(200, 210)], []),
+    ],
+)
+def test_fifo_delivery_overtakes_only_a_message_that_may_still_be_there(first, gaps, expected):
+    steps = [SENT._replace(sequence=1), *first, step("sent", 102, B, sequence=2), step("received", 300, B, sequence=2)]
+    rows = judge_at_once([one._replace(is_fifo=True) for one in steps], evidence := Evidence(doubts=gaps))
+    line = [row | one for row in rows.values() for one in row["timeline"]]
+
+    found = _check_group(sorted(line, key=lambda one: [one[name] for name in TIMELINE_ORDER]), 0, evidence)
+
+    assert [one["status"] for one in found] == expected
