@@ -73,6 +73,8 @@ class Evidence:
     """Files that are still to come may explain what was found after this."""
     recorded_ms: int = NEVER_MS
     """Servers record what the store holds or lacks. Only records made until this time count."""
+    counted_ms: int = NEVER_MS
+    """Those records show every message that left the store before this time, if the servers take censuses."""
     read_ms: int = NEVER_MS
     """When the store was read, or the queues were drained."""
     skew_ms: int = 0

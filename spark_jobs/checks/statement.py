@@ -60,9 +60,13 @@ class Ledger:
         return sum(counts[name] for counts in self.windows.values())
 
     def find_period(self, evidence: Evidence, from_ms: int, complete_ms: int, *, is_running: bool) -> Period:
-        """Returns the time that is accounted for. It ends with the journals, or before the first pending finding."""
+        """Returns the time that is accounted for. It ends with the journals, or before the first pending finding.
+        Without the store, it covers an open message only as far as the judged records show that it still waits."""
         pending = [one.first_ms - 1 for one in self.tallies if one.status is Status.PENDING]
         gaps = [doubt for doubt in evidence.doubts if doubt.is_gap]
+        waiting = [window_ms for window_ms, counts in self.windows.items() if counts["open"]]
+        if waiting and not (evidence.has_store or evidence.is_drained):
+            complete_ms = min(complete_ms, max(min(waiting), min(evidence.recorded_ms, evidence.counted_ms)))
         return Period(from_ms, min([complete_ms, *pending]), not (is_running or pending), gaps)
 
 
