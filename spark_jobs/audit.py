@@ -44,6 +44,7 @@ from spark_jobs.checks.window import Window, format_utc, is_within
 from spark_jobs.common import files
 from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_all, write_parquet
 from spark_jobs.journal.archive import is_archive
+from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, Coverage, Delays, advance
 from spark_jobs.journal.integrity import NEVER_MS, Integrity
 from spark_jobs.journal.reader import Journal, read_journal
@@ -167,10 +168,12 @@ def _cover_running_servers(journal: Journal, folders: Sequence[str], rules: Rule
 def _gather_evidence(journal: Journal, rules: Rules, *, has_store: bool) -> Evidence:
     window = rules.window
     seen = window.classify_gaps(journal.integrity) if window else journal.integrity  # An open file is no kill.
+    until_ms = window.until_ms if window else journal.ended_ms
     return Evidence(
         began_ms=journal.began_ms,
         dropped_ms=journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms,
         recorded_ms=window.until_ms if window else NEVER_MS,
+        counted_ms=CensusProgress().add(journal.summaries, until_ms).find_counted_ms(until_ms),
         read_ms=window.needed_ms + 1 if window else journal.ended_ms,
         skew_ms=rules.skew_ms,
         has_store=has_store,

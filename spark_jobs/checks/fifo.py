@@ -28,9 +28,9 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from cqs.events import EventName, Intent
-from cqs.faults import Redelivery
+from cqs.faults import CRASH, Redelivery
 from cqs.statement import Status
-from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Evidence
+from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Evidence, Judgement
 from spark_jobs.checks.findings import FINDINGS, Kind
 from spark_jobs.checks.history import History, TimelineStep
 from spark_jobs.common.staging import partition_by, to_spark
@@ -235,10 +235,15 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
 
 def _judge(kind: Kind, step: _Row, other: _Row, evidence: Evidence, *, is_repeat: bool) -> _Row:
     """Returns the status and the cause of a FIFO finding, as fields of its row. No gap has ended an overtaken message
-    that is delivered later. A fault can explain only a repeat of a message from before the one that is held."""
+    that is delivered later. A fault can explain only a repeat of a message from before the one that is held. A
+    crash also explains a receive that passed over a dead or expired message, and did not get to remove it."""
     at_ms, is_from_store = step["time_ms"], step["event"] == EventName.FROM_STORE
     was_there = kind is Kind.FIFO_ORDER and (other["last_received_ms"] or 0) >= at_ms
     previous = other["time_ms"], other["event"], is_from_store, other["received_ms"]
     delivery = Redelivery(step["uid"], step["shard"], True, at_ms, *previous) if is_repeat else None
     judged = evidence.judge(kind, at_ms if was_there else other["time_ms"], at_ms, delivery)
+    if kind is Kind.FIFO_ORDER and not was_there:
+        for fault in evidence.faults:
+            if fault.kind == CRASH and fault.from_ms - LOGGED_LATE_MS <= at_ms <= fault.until_ms + evidence.skew_ms:
+                judged = Judgement(at_ms, Status.EXPLAINED, fault.describe(), fault.from_ms)
     return judged._asdict() | {"other": other["address"], "is_other_closed": other["is_closed"]}

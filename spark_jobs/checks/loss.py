@@ -16,8 +16,9 @@ The audit follows a message from its acknowledged send. If a fault cut its send 
     sent ─── counted ─── intent ──── gone ────────────►     ended
     sent ─── counted ─── gap ─────── gone ────────────►     undecided
 
-Two ends leave no record, and make a message undecided too: a purge whose outcome nobody has read, and Cassandra's own
-expiry after the longest retention period. If the queues were drained, a message that nobody received is lost as well.
+Two ends leave no record, and make a message undecided too: Cassandra's own expiry after the longest retention period,
+and a purge with an unknown outcome on a server until 0.7. If the queues were drained, a message that nobody received is
+lost as well.
 
 A pop is a receive that deletes its message before it answers. If a fault keeps it from answering, the message has
 ended: that is the price of single delivery.
@@ -71,13 +72,9 @@ def decide_fate(history: History, evidence: Evidence) -> None:
     else:
         is_gone = message.is_followed and message.missing_ms is not None
 
-    intents = [step for step in _list_intents(history, evidence) if step.intent in _FATES]
-    is_drained = evidence.is_drained and not evidence.has_store
-    if message.is_heard and intents and (is_gone or is_drained or any(step.outcome == ABSENT for step in intents)):
-        message.fate, message.ended_ms = _FATES[intents[-1].intent], intents[-1].begun_ms
-        message.is_unanswered |= intents[-1].intent == Intent.POP
-    elif message.is_heard:
-        message.fate, message.ended_ms = next(_list_removals(history, evidence), ("", None))
+    if message.is_heard:
+        is_absent = is_gone or (evidence.is_drained and not evidence.has_store)
+        message.fate, message.ended_ms = _find_end(history, evidence, is_absent=is_absent)
     message.is_missing = is_gone and not message.fate
     message.is_passed = message.is_missing and not evidence.has_store
 
@@ -96,20 +93,42 @@ def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
     return min(filter(None, [*times, passed_ms]), default=None)
 
 
-def _list_removals(history: History, evidence: Evidence) -> Iterator[tuple[str, int]]:
-    """Yields the fate and time of each expiry, cancelled job, purge or deletion of the queue that found the message
-    there (rule 3). One that does not say when it began may have been logged late."""
+def _find_end(history: History, evidence: Evidence, *, is_absent: bool) -> tuple[str, int | None]:
+    """Returns what has ended the message by rule 3 or 4 and when, or "" and None."""
     message, queue = history.message, history.queue
-    removals = [(str(step.event), step.at_ms, step.begun_ms) for step in history.ends]
-    emptied = [("purged", at_ms) for after, at_ms in sorted(queue.purges) if message.generation < after]
-    for fate, at_ms in [*emptied, ("queue deleted", queue.deleted_ms)]:
-        if at_ms and at_ms >= (message.sent_ms or 0) - PURGE_MS_MAX:
-            removals.append((fate, at_ms, queue.begun_ms.get(at_ms, 0)))
     gone_ms = (message.missing_ms or NEVER_MS) + evidence.skew_ms
-    for fate, at_ms, begun_ms in removals:
-        is_dropped = fate == "expired" and gone_ms > history.address_ms + ALWAYS_STORED_MS
-        if is_dropped or (begun_ms or at_ms - LOGGED_LATE_MS) <= gone_ms:
-            yield fate, at_ms
+    for step in history.ends:  # An expiry, or a job that was cancelled.
+        if step.at_ms - LOGGED_LATE_MS <= gone_ms or gone_ms > history.address_ms + ALWAYS_STORED_MS:
+            return step.event, step.at_ms
+    for step in reversed(_list_intents(history, evidence)):
+        if step.intent in _FATES and (is_absent or step.outcome == ABSENT):
+            message.is_unanswered |= step.intent == Intent.POP
+            return _FATES[step.intent], step.begun_ms
+    for after, at_ms in sorted(queue.purges):
+        if message.generation < after and _was_there(history, at_ms, evidence):
+            return "purged", at_ms
+    if queue.deleted_ms and _was_there(history, queue.deleted_ms, evidence):
+        return "queue deleted", queue.deleted_ms
+    intended = [at_ms for at_ms in _list_unread_purges(history, evidence) if at_ms in queue.begun_ms]
+    return ("purged", min(intended)) if intended and is_absent else ("", None)
+
+
+def _was_there(history: History, purge_ms: int, evidence: Evidence) -> bool:
+    """Returns whether the purge or deletion that was logged at that time can have removed the message. A server that
+    misses a message makes sure that its queue was not purged; the record of the oldest message does not."""
+    message = history.message
+    begun_ms = (history.queue.begun_ms.get(purge_ms) or purge_ms - LOGGED_LATE_MS) - evidence.skew_ms
+    missed = (step.at_ms for step in history.select(MISSING) if step.queue and step.generation == message.generation)
+    was_gone = message.missing_ms is not None and (message.missing_ms < begun_ms or message.missing_ms in missed)
+    return purge_ms >= (message.sent_ms or 0) - PURGE_MS_MAX and not was_gone
+
+
+def _list_unread_purges(history: History, evidence: Evidence) -> list[int]:
+    """Lists the times of the purges and deletions with an unknown outcome that may have removed the message."""
+    times = (at_ms for generation, at_ms in history.queue.doubts if history.message.generation <= generation)
+    return [
+        at_ms for at_ms in times if _was_there(history, at_ms, evidence) and not _outlives(history, at_ms, evidence)
+    ]
 
 
 def _list_intents(history: History, evidence: Evidence) -> list[Step]:
@@ -183,13 +202,9 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
 
 def _find_unrecorded_end(history: History, evidence: Evidence) -> str:
     """Returns how the message may have ended though the journal has no gap, or "" if it can't have."""
-    message = history.message
-    for generation, at_ms in history.queue.doubts:
-        begun_ms = history.queue.begun_ms.get(at_ms) or at_ms - LOGGED_LATE_MS
-        was_there = at_ms >= (message.sent_ms or 0) - PURGE_MS_MAX and begun_ms <= (message.missing_ms or NEVER_MS)
-        if message.generation <= generation and was_there and not _outlives(history, at_ms, evidence):
-            return UNKNOWN_PURGE
-    was_old = (message.missing_ms or NEVER_MS) > history.address_ms + ALWAYS_STORED_MS
+    if _list_unread_purges(history, evidence):
+        return UNKNOWN_PURGE
+    was_old = (history.message.missing_ms or NEVER_MS) > history.address_ms + ALWAYS_STORED_MS
     return TOO_OLD if was_old and history.address_ms < evidence.dropped_ms else ""
 
 

@@ -33,6 +33,7 @@ import msgspec
 from cqs.faults import Fault, merge_faults
 from cqs.runs import Run, decode_runs, encode_runs
 from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Doubt, Evidence, list_doubts
+from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.integrity import (
     NEVER_MS,
     FileSummary,
@@ -86,7 +87,7 @@ class Coverage:
     """Every running server has delivered its events until this time."""
     is_running: bool = False
     active_ms: int = 0
-    """The time of the latest event of any queue, other than an empty receive."""
+    """The time of the latest event of any queue, other than an empty receive or a repeated census."""
     forgotten_ms: int = -1
     """The streaming audit may no longer have the events of messages that were sent until this time."""
     skew_ms: int = 0
@@ -103,6 +104,12 @@ class Coverage:
     inferred: list[Doubt] = field(default_factory=list)
     """The times in which a node's journal seems to be missing, or clocks seem to differ."""
     faults: list[Fault] = field(default_factory=list)
+    census: CensusProgress = field(default_factory=CensusProgress)
+
+    @property
+    def recorded_ms(self) -> int:
+        """Returns until when the records of what is stored count: an end that came before one is logged by now."""
+        return self.settled_ms - (LOGGED_LATE_MS if self.settled_ms < self.latest_ms else 0)
 
     @property
     def began_ms(self) -> int:
@@ -137,7 +144,8 @@ class Coverage:
             began_ms=self.began_ms,
             forgotten_ms=self.forgotten_ms,
             settled_ms=self.settled_ms,
-            recorded_ms=self.settled_ms - (LOGGED_LATE_MS if self.settled_ms < self.latest_ms else 0),
+            recorded_ms=self.recorded_ms,
+            counted_ms=self.census.find_counted_ms(self.recorded_ms),
             skew_ms=delays.skew_ms,
             is_live=True,
             doubts=self.list_doubts(),
@@ -165,8 +173,9 @@ def advance(
     noticed = max(then.settled_ms, 0), min(latest_ms + delays.delay_ms, clock_ms) if latest_ms else clock_ms
     faults = [one for one in then.faults if one.until_ms > then.settled_ms - RETENTION_MS - 2 * HELD_MS]
     faults = merge_faults([*faults, *(one for file in new for one in file.faults)])
-    new = [replace(file, faults=()) for file in _clamp_runs(then.files, new, clock_ms, limit_ms)]
-    files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in (*then.files, *new)]
+    new = _clamp_runs(then.files, new, clock_ms, limit_ms)
+    files = [*then.files, *(replace(file, faults=(), counted=(), censuses=()) for file in new)]
+    files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in files]
     files = [
         file if file.node or file.last_ms else replace(file, first_ms=noticed[0], last_ms=noticed[1]) for file in files
     ]
@@ -175,6 +184,7 @@ def advance(
     now = _move_mark(now, delays, may_wait=bool(then.files))
     now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed, delays.delay_ms))
     now = _settle(replace(now, gaps=list_gaps(now, delays.delay_ms)), delays)
+    now = replace(now, census=now.census.add([file for file in new if file.last_ms <= limit_ms], now.recorded_ms))
     if (last_ms := max((file.last_ms for file in new), default=0)) > limit_ms:
         now = now.with_inferred([Doubt("clock", CLOCKS, noticed[0], clock_ms)], last_ms - clock_ms)
     return now
@@ -194,7 +204,7 @@ def _note_activity(now: C, new: Sequence[FileSummary], clock_ms: int) -> C:
     inferred = [
         one for one in now.inferred if one.kind != "node" or one.from_ms <= now.forgotten_ms or one.until_ms < late_ms
     ]
-    active_ms = max([now.active_ms, *(min(file.active_ms, clock_ms) for file in active)])
+    active_ms = max([now.active_ms, *(min(file.active_ms, clock_ms) for file in active if now.census.has_news(file))])
     return replace(now, too_late=list(too_late.values()), inferred=inferred, active_ms=active_ms)
 
 

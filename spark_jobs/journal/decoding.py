@@ -13,15 +13,18 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict
+from itertools import cycle
 from types import GenericAlias, SimpleNamespace
 from typing import Annotated, Any, Required, TypedDict, cast
 
 import msgspec
 import pyarrow as pa
 
+from cqs.census import decode_census
 from cqs.events import COLUMNS, VERSION, EventName, Line
 from cqs.faults import decode_faults, merge_faults
 from cqs.runs import decode_runs, encode_runs, keep_latest
+from spark_jobs.journal.census_progress import hash_census
 from spark_jobs.journal.files import RECORDER_EVENTS
 from spark_jobs.journal.integrity import FileSummary
 from spark_jobs.journal.tables import EVENTS
@@ -113,6 +116,17 @@ def _read_foreign_version(text: bytes) -> int | None:
     return None
 
 
+def _hash_censuses(line: _Line) -> list[tuple[str, int]] | None:
+    """Returns the hash and the time of each census, or None if the line has another event of a queue."""
+    columns = (cycle(line.get(name, [None])) for name in ("census", "uid", "generation", "shard"))
+    rows = [row for _, *row in zip(line["number"], *columns, strict=False) if row[1]]
+    try:
+        found = [([one or 0 for one in shard], decode_census(text or "")) for text, *shard in rows]
+    except ValueError:
+        return None
+    return [(hash_census(shard, census), census.read_ms) for shard, census in found]
+
+
 def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
     """Adds the line to the fields of a FileSummary."""
     event, numbers, times = line["event"], line["number"], line["at_ms"]
@@ -127,6 +141,8 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
     file.number_sum += sum(numbers)
     file.checksum += 0 if event is EventName.CLOSED else zlib.crc32(text)
     if event is not EventName.RECEIVED_NOTHING and any(line.get("uid", ())):
+        hashes = _hash_censuses(line) if file.censuses or not file.active_ms else None
+        file.censuses = () if hashes is None else (*file.censuses, *hashes)
         file.active_ms = max(file.active_ms, *times)
     count = line.get("count", [0])[0] or 0
     match event:
@@ -144,6 +160,7 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
             file.published += len(numbers)
         case EventName.ALIVE:
             file.run = max(filter(None, line.get("run", ())), default=file.run)
+            file.counted += tuple((max(times), ms) for ms in line.get("counted_ms", ()) if ms)
             with suppress(msgspec.DecodeError):  # The file's checksum shows a text that was changed.
                 for runs in filter(None, line.get("runs", ())):
                     file.runs = encode_runs(keep_latest(decode_runs(file.runs) + decode_runs(runs)).values())

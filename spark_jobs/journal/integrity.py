@@ -115,6 +115,10 @@ class FileSummary:
     """`condense` has dropped the summaries of what ended before this time without a gap."""
     active_ms: int = 0
     """The time of its latest event of a queue, other than an empty receive; 0 = none."""
+    counted: tuple[tuple[int, int], ...] = ()
+    """The time and the value of each `counted_ms`."""
+    censuses: tuple[tuple[str, int], ...] = ()
+    """The hash and the time of each census, if the file has no other activity."""
     faults: tuple[Fault, ...] = ()
     version: int = VERSION
     """The version of the journal's format. It differs from VERSION if a bad line claims another."""

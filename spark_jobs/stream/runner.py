@@ -111,7 +111,7 @@ class Stream:
             if not (read := summarize_files(self._spark, new)) and is_retry:
                 return
             now = self._advance(then, [*self._idle.values(), *read], {})
-            is_quiet = len(read) == len(new) and not any(file.active_ms or file.bad for file in read)
+            is_quiet = len(read) == len(new) and not any(then.census.has_news(file) or file.bad for file in read)
             is_same = (now.list_doubts(), now.faults) == (then.list_doubts(), then.faults)
             if is_at_rest and is_quiet and is_same and now.latest_ms < then.latest_ms + IDLE_MS_MAX:
                 self._idle |= {file.path: file for file in read}

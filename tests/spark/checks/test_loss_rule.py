@@ -8,6 +8,7 @@ import pytest
 
 from cqs import ids
 from cqs.census import build_census, decode_census, encode_census
+from cqs.faults import CRASH, Fault
 from spark_jobs.checks.evidence import Doubt, Evidence
 from spark_jobs.checks.fifo import TIMELINE_ORDER, _check_group
 from spark_jobs.checks.messages import add_steps, judge_batches
@@ -37,8 +38,8 @@ def intent(name, begun_s, outcome="", read_s=0, address=A):
     return [first, *[first._replace(outcome=outcome, at_ms=read_s * 1_000)] * bool(outcome)]
 
 
-def purge(at_s, **more):
-    return step("purged", at_s, None, generation=1, **more)
+def purge(at_s):
+    return step("purged", at_s, None, generation=1)
 
 
 def crash(from_s, until_s):
@@ -73,6 +74,8 @@ def judge(*parts):
 
 
 SENT, COUNTED, GONE = step("sent", 101), census(200, A, B), census(900, B)
+PASSED = step("alive", 900, None, oldest_ms=900_000)
+KILL = Fault(kind=CRASH, from_ms=301_000, until_ms=301_000)
 CASES = {
     "counted": (OPEN, COUNTED),
     "not in its minute's list": (LOST, COUNTED, GONE),
@@ -87,9 +90,9 @@ CASES = {
     "another server has expired it": (ENDED, step("missing", 300), step("expired", 302)),
     "the cache delivers it all the same": (ENDED, GONE, step("received", 950), step("deleted", 951)),
     "purged later": (LOST, GONE, purge(950)),
-    "purged right after": (LOST, GONE, purge(902, begun_ms=901_000)),
+    "purged right after": (LOST, GONE, purge(902)),
     "expired later": (LOST, GONE, step("expired", 950)),
-    "purged before": (ENDED, purge(800), GONE),
+    "purged before": (ENDED, purge(800), PASSED),
     "counted after a gap": (LOST, COUNTED, crash(300, 310), census(400, A, B, is_listed=False), GONE),
     "not counted after a gap": (UNDECIDED, COUNTED, crash(300, 310), GONE),
     "a gap after the loss": (LOST, GONE, crash(950, 960), census(1_000)),
@@ -109,9 +112,11 @@ CASES = {
     "an older server's doubt": (ENDED, step("doubtful", 300), GONE),
     "counted after an older server's doubt": (LOST, step("doubtful", 150), COUNTED, GONE),
     "a purge that took effect": (ENDED, *intent("", 300, "absent", 400, None)),
-    "a purge that failed": (LOST, *intent("", 300, "stored", 400, None), GONE),
-    "an unread purge": (UNDECIDED, *intent("", 300, address=None), GONE),
-    "counted after an unread purge": (LOST, *intent("", 150, address=None), COUNTED, GONE),
+    "a purge that failed": (LOST, *intent("", 300, "stored", 400, None), PASSED),
+    "an unread purge": (ENDED, *intent("", 300, address=None), PASSED),
+    "an unread purge that its generation outlives": (LOST, *intent("", 300, address=None), GONE),
+    "an older server's purge": (UNDECIDED, step("queue_doubtful", 300, None), PASSED),
+    "counted after an unread purge": (LOST, *intent("", 150, address=None), COUNTED, PASSED),
     "shown again in a gap": (ENDED, step("received", 300), crash(301, 302), step("received", 310), purge(320)),
 }
 CONSUMED = step("received", 300), step("deleted", 301)
@@ -183,7 +188,7 @@ def test_batch_audit_of_stopped_servers_agrees(name, known):
 
 
 @pytest.mark.parametrize(
-    ("first", "gaps", "expected"),
+    ("first", "causes", "expected"),
     [
         ([], [], ["violation"]),
         (intent("add", 101, "stored", 150), [], ["violation"]),
@@ -191,11 +196,14 @@ def test_batch_audit_of_stopped_servers_agrees(name, known):
         (intent("move", 301, "absent", 400), [], []),
         ([census(200, B)], [], []),
         ([GONE], [crash(200, 210)], []),
+        ([step("expired", 400)], [KILL], ["explained"]),
+        ([step("received", 400, sequence=1), step("deleted", 301, B)], [KILL], ["violation"]),
     ],
 )
-def test_fifo_delivery_overtakes_only_a_message_that_may_still_be_there(first, gaps, expected):
+def test_fifo_delivery_overtakes_only_a_message_that_may_still_be_there(first, causes, expected):
+    evidence = Evidence(faults=causes) if KILL in causes else Evidence(doubts=causes)
     steps = [SENT._replace(sequence=1), *first, step("sent", 102, B, sequence=2), step("received", 300, B, sequence=2)]
-    rows = judge_at_once([one._replace(is_fifo=True) for one in steps], evidence := Evidence(doubts=gaps))
+    rows = judge_at_once([one._replace(is_fifo=True) for one in steps], evidence)
     line = [row | one for row in rows.values() for one in row["timeline"]]
 
     found = _check_group(sorted(line, key=lambda one: [one[name] for name in TIMELINE_ORDER]), 0, evidence)

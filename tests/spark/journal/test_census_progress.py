@@ -1,0 +1,64 @@
+"""How far the censuses have come, by the summaries of real files. Runs without Spark."""
+
+import msgspec
+
+from cqs.census import build_census, encode_census
+from cqs.ids import first_at
+from spark_jobs.checks.statement import Ledger
+from spark_jobs.journal.coverage import Coverage, Delays, advance
+from spark_jobs.journal.decoding import SUMMARY, decode_files
+from spark_jobs.journal.integrity import FileSummary
+from tests.spark.golden import Golden
+
+DELAYS = Delays(30_000)
+
+
+class Rounds(Golden):
+    def __init__(self, folder):
+        super().__init__(folder, seed=1)
+        self.folder, self.coverage, self.orders, self.read = folder, Coverage(), self.queue("orders"), set()
+
+    def count(self, stored, behind_ms=0):
+        """Takes a census two minutes later, and returns whether a stream must run a batch for the new files."""
+        self.tick(120_000)
+        now_ms = self.clock.now_ms()
+        census = build_census(now_ms, 0, first_at(now_ms), [one.address for one in stored])
+        self.node.record_census(self.orders, encode_census(census))
+        self.node.record_counted(now_ms - behind_ms)
+        self.close()
+        self.read |= (paths := set(self.folder.glob("*.gz")) - self.read)
+        self.open()
+        rows = [
+            row for one in decode_files((str(path), path.read_bytes()) for path in paths) for row in one.to_pylist()
+        ]
+        new = [msgspec.json.decode(row["reason"], type=FileSummary) for row in rows if row["event"] == SUMMARY]
+        has_news = any(map(self.coverage.census.has_news, new))
+        stored = msgspec.json.encode(advance(self.coverage, new, DELAYS, now_ms, lambda _: []))
+        self.coverage = msgspec.json.decode(stored, type=Coverage)
+        return has_news
+
+
+def test_repeated_census_is_no_news_unless_something_was_sent_since(tmp_path):
+    rounds = Rounds(tmp_path)
+    waiting = rounds.send(rounds.orders, 3)
+
+    assert [rounds.count(waiting) for _ in range(4)] == [True, True, False, False]
+    assert [rounds.count(waiting[:2]) for _ in range(2)] == [True, False]
+    rounds.send(rounds.orders, 1)
+    assert [rounds.count(waiting[:2]) for _ in range(3)] == [True, True, False]
+    assert len(rounds.coverage.census.marks) == 2
+    rounds.close()
+
+
+def test_open_message_is_accounted_for_until_the_last_count_that_was_judged(tmp_path):
+    rounds = Rounds(tmp_path)
+    began_ms = rounds.clock.now_ms()
+    for _ in range(3):
+        rounds.count([], behind_ms=5_000)
+    rounds.close()
+    evidence, now_ms = rounds.coverage.to_evidence(DELAYS), rounds.clock.now_ms()
+
+    def find_until_ms(count):
+        return Ledger({began_ms: {"open": count}}).find_period(evidence, began_ms, now_ms, is_running=True).until_ms
+
+    assert (find_until_ms(1), find_until_ms(0)) == (now_ms - 125_000, now_ms)
