@@ -45,7 +45,7 @@ def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
             return history.note(Kind.OLDER, at_ms, Status.ALLOWED if is_harmless else Status.UNDECIDED, detail)
         judged = evidence.judge(kind, history.address_ms, at_ms or history.address_ms)
         if judged.status is Status.UNDECIDED and message.is_followed and not message.is_known:
-            judged = judged._replace(status=Status.ALLOWED)
+            judged, detail = judged._replace(status=Status.ALLOWED), detail or "it was sent in a gap of the journal"
         return history.note(kind, at_ms, Status.OPEN if kind is Kind.NOT_RECEIVED else judged, detail)
 
     if not (message.is_known or history.doubts or answers):

@@ -18,6 +18,10 @@ class Rounds(Golden):
         super().__init__(folder, seed=1)
         self.folder, self.coverage, self.orders, self.read = folder, Coverage(), self.queue("orders"), set()
 
+    @property
+    def node(self):
+        return self.journals[0]
+
     def count(self, stored, behind_ms=0):
         """Takes a census two minutes later, and returns whether a stream must run a batch for the new files."""
         self.tick(120_000)
