@@ -40,9 +40,10 @@ def name_kind(kind: str) -> str:
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
-    """Counts what became of some messages. Each acknowledged one is `ended`, `open`, `lost` or `undecided`."""
+    """Counts what became of some messages. Each one that was `sent` is `ended`, `open`, `lost` or `undecided`."""
 
     sent: int = 0
+    """Acknowledged messages, and those that were seen after a fault had cut their send short."""
     ended: int = 0
     open: int = 0
     lost: int = 0
