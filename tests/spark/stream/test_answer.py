@@ -114,8 +114,8 @@ def test_late_file_corrects_its_windows(servers):
 
     state, statement = servers.stream()
 
-    assert statement.text.endswith(" 0 lost. 5 undecided, in the crash of api-2 at 14:14.")
-    assert (state, list_examples(statement, "undecided")) == ("unproven", ids(deleted, lost, first, others[0], unsent))
+    assert statement.text.endswith(" 0 lost. 3 undecided, in the crash of api-2 at 14:14.")
+    assert (state, list_examples(statement, "undecided")) == ("unproven", ids(deleted, lost, first))
 
     find_file()
     servers.wait(30)
@@ -188,7 +188,7 @@ def test_fifo_messages_whose_deletes_a_crash_took_are_overtaken_once_although_th
     servers.record(payments)
     servers.wait(240)
 
-    assert list_examples(servers.stream()[1], "undecided") == ids(first, second, third)
+    assert list_examples(servers.stream()[1], "undecided") == ids(first, second)
     servers.check_against_batch()
 
 
@@ -275,9 +275,12 @@ def test_crash_of_the_stream_neither_loses_nor_doubles_a_row(servers, monkeypatc
 def test_old_hours_go_and_so_does_a_doubt_but_the_record_stays(servers):
     orders = servers.queue("orders")
     servers.wait(60)
+    [unended] = servers.on(0, servers.send, orders, 1)
+    servers.on(1, servers.consume, orders, unended)
     [unsent] = servers.on(1, servers.send, orders, 1)
     find_file = servers.crash("api-3")
     servers.consume(orders, unsent)
+    servers.record(orders)
     servers.wait(240)
     assert servers.stream(keep_ms=1)[0] == "unproven"
 
