@@ -65,6 +65,7 @@ class Ledger:
         pending = [one.first_ms - 1 for one in self.tallies if one.status is Status.PENDING]
         gaps = [doubt for doubt in evidence.doubts if doubt.is_gap]
         waiting = [window_ms for window_ms, counts in self.windows.items() if counts["open"]]
+        waiting += [complete_ms // WINDOW_MS * WINDOW_MS] * is_running  # Or the next send would set the time back.
         if waiting and not (evidence.has_store or evidence.is_drained):
             complete_ms = min(complete_ms, max(min(waiting), min(evidence.recorded_ms, evidence.counted_ms)))
         return Period(from_ms, min([complete_ms, *pending]), not (is_running or pending), gaps)

@@ -1,7 +1,8 @@
 """Compares what the clients saw with what the journal says. A difference means that the journal is wrong, or that
 something between the server and its clients changes their calls.
 
-A call without a response is no difference: its send may have been stored, and its receive may have taken messages.
+A call without a response is no difference: its send may have been stored, and its receive may have taken messages. If a
+kill cut the send short, the journal has its message without the sender's name for it.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from spark_jobs.views import Differences
 
 _MESSAGE = ["queue", "sender", "index"]
 _CONDITIONS = {
-    "acknowledged to a client, and not in the journal": "acknowledged > 0 AND stored = 0",
+    "acknowledged to a client, and not in the journal": "acknowledged > 0 AND stored = 0 AND NOT may_be_unnamed",
     "stored more often than sent": "stored > tries",
-    "received by clients more often than the journal says": "received > delivered",
+    "received by clients more often than the journal says": "received > delivered AND NOT may_be_unnamed",
     "delivered according to the journal, to no client": "delivered > received AND NOT has_unanswered",
 }
 _ON_THE_WAY = (Kind.CORRUPTED, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
@@ -66,6 +67,9 @@ def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame)
         F.min("address").alias("address"),
     )
     both = clients.where("tries > 0").join(journal, _MESSAGE, "left").join(unanswered, "queue")
+    unnamed = logged.groupBy("queue").agg(F.expr("max(sender = '') AS has_unnamed"))
+    is_unnamed = "tries > acknowledged AND has_unnamed IS TRUE AS may_be_unnamed"
+    both = both.join(unnamed, "queue", "left").selectExpr("*", is_unnamed)
     cases = " ".join(f"WHEN {condition} THEN '{text}'" for text, condition in _CONDITIONS.items())
     differing = both.fillna(0, ["stored", "delivered"]).withColumn("how", F.expr(f"CASE {cases} END"))
     detail = "format_string('%s: deliveries %d for the clients, %d in the journal', how, received, delivered)"

@@ -65,4 +65,4 @@ def test_open_message_is_accounted_for_until_the_last_count_that_was_judged(tmp_
     def find_until_ms(count):
         return Ledger({began_ms: {"open": count}}).find_period(evidence, began_ms, now_ms, is_running=True).until_ms
 
-    assert (find_until_ms(1), find_until_ms(0)) == (now_ms - 125_000, now_ms)
+    assert (find_until_ms(1), find_until_ms(0)) == (now_ms - 125_000, now_ms // 60_000 * 60_000)

@@ -16,7 +16,7 @@ from cqs.journal import spool
 from cqs.journal.files import find_files
 from cqs.journal.records import LINES_MAX
 from spark_jobs.audit import Audit, Rules, audit
-from spark_jobs.checks.verdict import State, format_verdict_line
+from spark_jobs.checks.verdict import State
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.integration.test_journal_recorder import recorders_of
@@ -99,14 +99,11 @@ def check(found: Audit, lines: list[Line], kinds: set[GapKind]) -> None:
     """Checks that the messages concerned are those of `lines` that were received and deleted, but whose send is in no
     file."""
     unsent = addresses(lines, EventName.DELETED) - addresses(lines, EventName.SENT)
-    line = format_verdict_line(found.totals, found.verdict, "r")
     assert unsent
     assert {gap.kind for gap in found.integrity.gaps} == kinds
-    assert found.verdict.state is State.UNPROVEN
-    assert found.verdict.reasons[0].startswith("the journal has gaps: ")
+    assert (found.statement.ended, found.statement.undecided) == (BEFORE + UNHEARD, 0)
+    assert "unproven" in {window.verdict for window in found.statement.windows}
     assert found.totals.holes == len(unsent)
-    assert " lost unproven " in line
-    assert "lost 0" not in line
     assert found.totals.acknowledged == len(addresses(lines, EventName.SENT))
 
 
@@ -143,4 +140,5 @@ def test_a_reboot_leaves_a_gap(spark: SparkSession, tmp_path: Path, server: Serv
 
     check(found, lines, {GapKind.NO_END})
     assert len({line.incarnation for line in lines}) == 2
-    assert "an unknown number of events" in found.verdict.reasons[0]
+    assert found.verdict.state is State.PROVEN
+    assert "a send that went unrecorded can't be checked" in found.verdict.reasons[-1]
