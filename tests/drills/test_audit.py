@@ -287,20 +287,18 @@ def cause_trouble(cluster, traffic, stream, s3, redis):
 
 
 def lose_messages(traffic, stream, keyspace, output):
-    """Removes three rows from the head of a queue, and two behind a waiting message, which hides them from the stream
-    until it is deleted. Returns their ids."""
+    """Removes three rows from the head of a queue, and two behind a waiting message. Returns their ids."""
     standard, fifo = traffic.queues[:2]
     older = traffic.send(fifo)
     ahead, behind = [traffic.send(standard) for _ in range(3)], [traffic.send(fifo) for _ in range(2)]
     for queue in standard, standard, fifo:
         traffic.send(queue)
     asyncio.run(remove_rows(keyspace, ahead + behind))
-    stream.wait_for("three losses", lambda now: list_lost(now) == sorted(ahead))
+    stream.wait_for("five losses", lambda now: list_lost(now) == sorted(ahead + behind))
 
     store = f"--cassandra={keyspace.hosts[0]}:{keyspace.port}", f"--keyspace={keyspace.keyspace}"
     report = audit_once(output, "--since=1h", *store, "--cassandra-reader=driver", *to_login_flags(keyspace))
     assert (report["verdict"]["state"], report["statement"]["lost"], report["statement"]["open"]) == ("violated", 5, 4)
-    assert list_lost(stream.samples[-1]) == sorted(ahead)
 
     (message,) = traffic.call("ReceiveMessage", QueueUrl=fifo, WaitTimeSeconds=20)["Messages"]
     assert message["MessageId"] == older
@@ -331,7 +329,7 @@ def test_after_kills_restarts_and_an_outage_just_the_removed_rows_are_lost(keysp
         assert REDIS_LOSS in cluster.nodes["d"].get("/ADMIN/reports")[1]
 
         removed = lose_messages(traffic, stream, keyspace, tmp_path / "store")
-        figures = stream.wait_for("five losses", lambda now: list_lost(now) == removed)
+        figures = stream.wait_past("the last delete")
         cluster.stop("e")
 
     for one in healthy:
