@@ -53,15 +53,16 @@ class QueueFacts:
 
 def merge_queue_steps(steps: DataFrame, evidence: Evidence) -> DataFrame:
     """Selects the steps of whole queues, and merges steps of one kind where no rule could tell them apart. It merges
-    those until `evidence.forgotten_ms`, and those until `evidence.recorded_ms` that no gap, purge or deletion
-    separates."""
+    those until `evidence.forgotten_ms`, and those until `evidence.recorded_ms` that no gap, expiry, purge or
+    deletion separates."""
     boundaries = ", ".join(f"{time_ms}L" for time_ms in evidence.list_boundaries())
     is_record = event_in(EventName.ALIVE)
     ends = f"count_if(NOT {is_record}) OVER (PARTITION BY uid ORDER BY at_ms + if({is_record}, {LOGGED_LATE_MS}, 0))"
     period = f"""CASE WHEN at_ms > {evidence.recorded_ms} THEN at_ms WHEN at_ms <= {evidence.forgotten_ms} THEN -1
         ELSE ends + size(filter(array({boundaries}), ms -> ms <= at_ms)) END"""
     latest = [f"max({name}) AS {name}" for name in ("at_ms", "begun_ms", "generation", "oldest_ms")]
-    own = steps.where(_OF_A_QUEUE).selectExpr("*", f"{ends} AS ends").selectExpr("*", f"{period} AS period")
+    own = steps.where(f"{_OF_A_QUEUE} OR {event_in(EventName.EXPIRED)}").selectExpr("*", f"{ends} AS ends")
+    own = own.where(_OF_A_QUEUE).selectExpr("*", f"{period} AS period")
     return aggregate(own, [*QUEUE, "event", "outcome", "period"], *latest).drop("period")
 
 

@@ -327,7 +327,7 @@ def test_losses_of_the_night_are_found_and_later_ones_are_not_counted(
     assert (found.store.lost, found.store.still_stored, found.store.orphans) == (2, 1, 0)
     assert found.totals.found == {
         "lost": 2,
-        "not received": 6,
+        "not received": 5,
         "ended but still stored": 1,
         "open before the window": 1,
     }

@@ -152,10 +152,13 @@ def test_without_records_a_message_is_lost_after_the_longest_life(spark, tmp_pat
 
 
 @pytest.mark.extended
-def test_batch_audit_without_a_store_uses_the_record(spark, tmp_path):
+def test_batch_audit_without_a_store_uses_the_record_whatever_expires_later(spark, tmp_path):
     servers = Servers(spark, tmp_path)
     orders = servers.queue("orders")
     [lost], [waiting] = (servers.send(orders, 1) for _ in range(2))
+    servers.record(orders, waiting)
+    servers.tick(DELAY_MS)
+    servers.node.expired(orders, [lost.address])
     servers.record(orders, waiting)
     servers.close()
 
