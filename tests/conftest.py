@@ -120,7 +120,7 @@ def _remove_disk_reserves(tmp_path_factory: pytest.TempPathFactory) -> Iterator[
                 os.unlink(os.path.join(folder, disk_reserve.FILE_NAME))
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
 def seed(pytestconfig: pytest.Config) -> int:
     """The seed of a test's random choices."""
     given = pytestconfig.getoption("seed")

@@ -1,0 +1,106 @@
+"""After kills, every audit names exactly the messages whose rows were removed (`scenario.py`), and doubts no other.
+
+A run leaves its journals, logs, ledger and a copy of the store's rows in pytest's folder `ledger`. To judge them again
+without the load, name that folder in the variable LEDGER_FOLDER. Runs that it lacks are added to it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+from pathlib import Path
+
+import msgspec
+import pytest
+from pyarrow import parquet
+
+from cqs.statement import Statement
+from spark_jobs.audit import Rules, audit
+from spark_jobs.stores.options import add_store_arguments, read_store
+from tests.needs import needs
+from tests.spark import streams
+from tests.spark.ledger.scenario import play
+from tests.spark.ledger.servers import run_servers
+from tests.spark.ledger.traffic import Ledger
+
+pytestmark = pytest.mark.extended
+STORES = (
+    "sqlite",
+    pytest.param("postgres", marks=needs("pg_ctlcluster")),
+    pytest.param("cassandra", marks=needs("mvn", "redis-server")),
+)
+BATCHES = 4
+
+
+@pytest.fixture(scope="module", params=STORES)
+def run(request, spark, seed, tmp_path_factory) -> Path:
+    """The folder of a finished run."""
+    root = Path(os.environ.get("LEDGER_FOLDER") or tmp_path_factory.getbasetemp() / "ledger")
+    folder = root.resolve() / f"{request.param}-{seed}"
+    if not (folder / "ledger.json").exists():
+        folder.mkdir(parents=True)
+        add_store_arguments(parser := argparse.ArgumentParser())
+        with run_servers(request.param, folder) as servers:
+            ledger, options = play(servers, seed), parser.parse_args(servers.store_flags)
+            read_store(spark, options, options.data_dir).write.parquet(str(folder / "stored"))
+        (folder / "ledger.json").write_bytes(msgspec.json.encode(ledger))
+    return folder
+
+
+@pytest.fixture
+def ledger(run: Path) -> Ledger:
+    return msgspec.json.decode((run / "ledger.json").read_bytes(), type=Ledger)
+
+
+def read_rows(table: Path, columns: str) -> list[dict]:
+    return parquet.read_table(table, columns=columns.split()).to_pylist()
+
+
+def read_losses(output: Path, ledger: Ledger) -> dict[str, str]:
+    """Returns the queues of the messages that are named as lost. Fails for any false alarm."""
+    findings = read_rows(output / "findings", "queue address kind status cause detail")
+    alarms = [one for one in findings if one["status"] in ("violation", "undecided")]
+    lost = [one for one in alarms if one["kind"] == "lost" and one["address"] in ledger.removed]
+    assert [one for one in alarms if one not in lost] == []
+    return {one["address"]: one["queue"] for one in lost}
+
+
+def check_answer(output: Path, statement: Statement, ledger: Ledger) -> None:
+    assert read_losses(output, ledger) == ledger.removed
+    assert (statement.lost, statement.undecided, statement.violations) == (len(ledger.removed), 0, 0)
+    assert statement.open == len(ledger.stored)
+    assert statement.sent == statement.ended + statement.open + statement.lost
+    messages = read_rows(output / "messages", "address message_id state")
+    ended = {one[name] for one in messages if one["state"] == "ended" for name in ("address", "message_id")}
+    assert ledger.deleted - ended == set()
+    assert ledger.acknowledged - ended - ledger.stored - ledger.removed.keys() == set()
+
+
+@pytest.mark.parametrize("has_store", [False, True], ids=["journal", "store"])
+def test_batch_names_exactly_the_removed_messages(spark, run, ledger, tmp_path, has_store):
+    stored = spark.read.parquet(str(run / "stored")) if has_store else None
+
+    found = audit(spark, list(map(str, run.glob("*/journal"))), str(tmp_path), Rules(), stored)
+
+    check_answer(tmp_path, found.statement, ledger)
+    assert (found.verdict.state, list(found.integrity.gaps)) == ("violated", [])
+
+
+def test_stream_names_exactly_the_removed_messages_and_takes_none_back(spark, run, ledger, tmp_path, monkeypatch):
+    """The stream gets the files in the order in which they were closed, and goes by the time of the latest."""
+    files = sorted(run.glob("*/journal/*.gz"), key=os.path.getmtime)
+    journal, output, named = tmp_path / "journal", tmp_path / "output", {}
+    journal.mkdir()
+    monkeypatch.setattr("spark_jobs.stream.runner.time", lambda: max(map(os.path.getmtime, journal.iterdir())))
+
+    for batch in range(BATCHES):
+        for path in files[len(files) * batch // BATCHES : len(files) * (batch + 1) // BATCHES]:
+            shutil.copy2(path, journal)
+        figures = streams.run(spark, journal, output=output, delay_ms=30_000)
+        before, named = named, read_losses(output, ledger)
+        assert before.keys() <= named.keys()
+
+    check_answer(output, msgspec.convert(figures["statement"], Statement), ledger)
+    assert figures["verdict"]["state"] == "violated"
+    assert len(figures["lost"]) == len(ledger.removed)
