@@ -1,15 +1,17 @@
 """Sends millions of messages through a cluster while its servers are killed, and audits the journals with Spark.
 
 The cluster has one Cassandra node, two Redis servers and two API nodes. At even steps of the load, an API node or a
-Redis server in turn gets SIGKILL and is started again, Redis without its data. A killed node loses the tail of its
-journal, so the clients also keep a ledger of each message that was acknowledged and each that was received.
+Redis server in turn gets SIGKILL and is started again, Redis without its data. The clients keep their own ledger of
+each message that was acknowledged and each that was received. Spark gets only the journals.
 
-The exit code is 1 for a loss, a violation or an incomplete load, and 2 if there is no result. The verdict "unproven"
-alone is no failure. The journals, logs and report stay in --folder, where --audit-only finds them again.
+The exit code is 0 if the verdict is "proven", no message is undecided or open, and Spark's counts agree with the
+clients'. With --remove, Spark must instead name exactly the removed messages as lost. Any other result exits with 1,
+and none with 2. The journals, logs and report stay in --folder, where --audit-only finds them again.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -20,8 +22,12 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from benchmarks import downloads, table
+from benchmarks import downloads, losses, table
 from benchmarks.running import stop_on_signals
+from cqs import ids
+from cqs.client import Client
+from cqs.errors import CqsError
+from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiFailed, ApiNode
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.jars import CassandraFailed
@@ -30,7 +36,10 @@ from deploy.cluster.ring import Tuning
 
 LOAD = ("-mode=endure", "-queues=8", "-clients=128", "-batch=10", "-size=64", "-backlog=5000", "-verify=1", "-keep")
 VISIBILITY_S = 20
+DRAIN_S = VISIBILITY_S + 10
 DOWN_S = 2
+HELD_S = 43_000
+WAIT_S_MAX = 300
 DISK_BYTES_PER_MESSAGE = 2_000
 DISK_BYTES_MIN = 1_000_000_000
 
@@ -44,24 +53,30 @@ def main() -> int:
     parser = table.build_parser("endurance", __doc__)
     parser.add_argument("--messages", type=int, default=6_000_000, help="send until this many are acknowledged")
     parser.add_argument("--kills", type=int, default=12)
+    parser.add_argument("--remove", type=int, default=0, help="remove this many rows from Cassandra during the load")
     parser.add_argument("--folder", type=Path, default=downloads.ROOT / "build" / "endurance")
     parser.add_argument("--audit-only", action="store_true", help="repeat the audit of the load in --folder")
     options = parser.parse_args()
-    if options.messages < 1 or not 0 <= options.kills < 100:
-        parser.error("--messages is at least 1, and --kills is 0 to 99")
-    if options.audit_only and any(getattr(options, name) != parser.get_default(name) for name in ("messages", "kills")):
-        parser.error("--audit-only takes neither --messages nor --kills")
+    if options.messages < 1 or not 0 <= options.kills < 100 or not 0 <= options.remove < 50:
+        parser.error("--messages is at least 1, --kills is 0 to 99, and --remove is 0 to 49")
+    given = {name for name, value in vars(options).items() if value != parser.get_default(name)}
+    if options.audit_only and given & {"messages", "kills", "remove"}:
+        parser.error("--audit-only takes none of --messages, --kills and --remove")
+    if options.remove and "output" not in given:
+        parser.error("--remove needs an --output, so that it does not replace the published result")
     folder = options.folder.resolve()
     try:
         if not options.audit_only:
             prepare_folder(folder, options.messages)
-            run_load(folder, options.messages, options.kills)
+            run_load(folder, options.messages, options.kills, options.remove)
         row = to_row(json.loads((folder / "ledger.json").read_text()), *run_audit(folder))
-    except (RunFailed, ApiFailed, CassandraFailed, OSError) as error:
+    except (RunFailed, ApiFailed, CassandraFailed, CqsError, OSError) as error:
         _log(str(error))
         return 2
     table.save(parser, [row])
-    return int(has_failed(row))
+    for failure in list_failures(row):
+        _log(f"expected {failure}")
+    return int(bool(list_failures(row)))
 
 
 def prepare_folder(folder: Path, messages: int) -> None:
@@ -74,37 +89,44 @@ def prepare_folder(folder: Path, messages: int) -> None:
         raise RunFailed(f"The run needs {needed / 1e9:.0f} GB of free disk in {folder}.")
 
 
-def run_load(folder: Path, messages: int, kills: int) -> None:
+def run_load(folder: Path, messages: int, kills: int, removals: int) -> None:
     """Starts a cluster and loads it. Leaves its journals and logs, and the clients' `ledger.json`, in the folder."""
     cluster = Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"))
     for node in cluster.apis:
         node.folder = folder / node.name
-        node.arguments += ["--journal", "full", "--journal-node", node.name]
+        node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
     with cluster:
         try:
-            (folder / "ledger.json").write_text(json.dumps(_drive(cluster, messages, kills)))
+            (folder / "ledger.json").write_text(json.dumps(_drive(cluster, messages, kills, removals)))
+            _wait_for_census(folder)
         finally:
             (folder / "cassandra.log").write_text(cluster.ring.nodes[0].read_log())
 
 
-def _drive(cluster: Cluster, messages: int, kills: int) -> dict[str, Any]:
-    """Returns the generator's result, with the kinds of the killed servers."""
+def _drive(cluster: Cluster, messages: int, kills: int, removals: int) -> dict[str, Any]:
+    """Returns the generator's result, with the kinds of the killed servers and the ids of the removed messages."""
     first, second = cluster.apis
     command = [str(downloads.load_generator()), *LOAD, f"-endpoint={first.endpoint}", f"-other-port={second.port}"]
-    command += [f"-messages={messages}", f"-visibility={VISIBILITY_S}", f"-drain={VISIBILITY_S + 10}s"]
+    command += [f"-messages={messages}", f"-visibility={VISIBILITY_S}", f"-drain={DRAIN_S}s"]
     victims: Iterator[ApiNode | RedisProcess] = cycle([first, cluster.redises[0], second, cluster.redises[1]])
     due = {100 * number // (kills + 1) for number in range(1, kills + 1)}
+    removals_due = {100 * number // (removals + 1) for number in range(1, removals + 1)}
     killed: list[str] = []
+    removed: list[str] = []
+    restarted_s = 0.0
     began_s = time.monotonic()
     with subprocess.Popen(command, stdout=subprocess.PIPE) as generator:
         try:
             for event in map(json.loads, generator.stdout or ()):
                 if event["event"] == "result":
-                    return {**event, "killed": killed}
+                    return {**event, "killed": killed, "removed": removed}
                 if event["event"] == "progress":
                     _log(f"{event['percent']} % acknowledged after {time.monotonic() - began_s:.0f} s")
+                    if event["percent"] in removals_due:
+                        removed.append(_remove_row(cluster, restarted_s))
                     if event["percent"] in due and generator.poll() is None:
                         killed.append(_kill_and_restart(next(victims)))
+                        restarted_s = time.time()
         finally:
             generator.kill()
     raise RunFailed("The load generator ended without a result.")
@@ -122,21 +144,53 @@ def _kill_and_restart(server: ApiNode | RedisProcess) -> str:
     return kind
 
 
-def run_audit(folder: Path) -> tuple[dict[str, Any], float]:
-    """Audits the journals in the folder, and returns the report and the seconds that it took. Raises RunFailed."""
+def _remove_row(cluster: Cluster, since_s: float) -> str:
+    """Removes a message of the load from Cassandra, and returns its id. It is hidden first, or Redis would still
+    deliver it. It was sent after the last kill, at `since_s`, so that its sender has an answer and will miss it."""
+    options = Options(hosts=tuple(cluster.ring.contact_points), port=cluster.ring.port)
+    give_up_s = time.monotonic() + WAIT_S_MAX
+    with Client([node.endpoint for node in cluster.apis], environ={}) as client:
+        urls = cycle(client.list_queues())
+        while time.monotonic() < give_up_s:
+            for message in client.receive_message(url := next(urls), wait_time_seconds=1):
+                address = ids.parse(message.message_id) or 0
+                if ids.ms_of(address) > since_s * 1_000:
+                    client.change_message_visibility(url, message.receipt_handle, HELD_S)
+                    if asyncio.run(losses.remove_from_cassandra(options, [address])):
+                        _log(f"removed {message.message_id}")
+                        return message.message_id
+    raise RunFailed("The load had no message left to remove: give it more --messages.")
+
+
+def _wait_for_census(folder: Path) -> None:
+    """Returns when the nodes have recorded what the store holds after the load. Raises RunFailed."""
+    ended_s = time.time()
+    while losses.read_counted_ms(folder.glob("*/journal")) < (ended_s - DRAIN_S) * 1_000:
+        if time.time() > ended_s + WAIT_S_MAX:
+            raise RunFailed(f"The nodes took no census within {WAIT_S_MAX} s.")
+        time.sleep(1)
+
+
+def run_audit(folder: Path) -> tuple[dict[str, Any], set[str], float]:
+    """Audits the journals in the folder. Returns the report, the ids of the lost messages, and the seconds that it
+    took. Raises RunFailed."""
+    from pyarrow import parquet
+
     report = folder / "audit" / "report.json"
     report.unlink(missing_ok=True)
     command = [sys.executable, "-m", "spark_jobs", *map(str, sorted(folder.glob("*/journal")))]
-    command += ["--drained", "--all-nodes", "--memory", "6g", "--output", str(report.parent)]
+    command += ["--memory", "6g", "--output", str(report.parent)]
     began_s = time.monotonic()
     if subprocess.run(command, cwd=downloads.ROOT, check=False).returncode not in (0, 1, 3) or not report.exists():
         raise RunFailed("The audit has no result. Repeat it with --audit-only.")
-    return json.loads(report.read_text()), time.monotonic() - began_s
+    audit_s = time.monotonic() - began_s
+    lost = parquet.read_table(report.parent / "findings", filters=[("kind", "=", "lost"), ("status", "=", "violation")])
+    return json.loads(report.read_text()), set(lost["message_id"].to_pylist()), audit_s
 
 
-def to_row(ledger: dict[str, Any], report: dict[str, Any], audit_s: float) -> table.Row:
+def to_row(ledger: dict[str, Any], report: dict[str, Any], lost: set[str], audit_s: float) -> table.Row:
     """Puts the clients' figures and the audit's side by side."""
-    statement = report["statement"]
+    statement, removed = report["statement"], ledger.get("removed", [])
     return {
         "messages": int(ledger["flags"]["messages"]),
         "sent": ledger["sent"],
@@ -147,6 +201,8 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], audit_s: float) -> ta
         "failed calls": ledger["errors"],
         "node kills": ledger["killed"].count("node"),
         "Redis kills": ledger["killed"].count("Redis"),
+        "removed": len(removed),
+        "removed and named": len(lost.intersection(removed)),
         "load s": round(ledger["seconds"]),
         "audit s": round(audit_s),
         "events": report["integrity"]["lines"],
@@ -158,9 +214,22 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], audit_s: float) -> ta
     }
 
 
-def has_failed(row: table.Row) -> bool:
-    """Tells whether a message was lost, a guarantee was broken, or the load ended early."""
-    return bool(row["lost"]) or row["verdict"] == "violated" or int(row["acknowledged"]) < int(row["messages"])
+def list_failures(row: table.Row) -> list[str]:
+    """Lists what the result should have and lacks. Spark counts more duplicates than the clients if a kill has cut
+    off the answer to a receive, and more messages than were acknowledged if it has cut off that to a send."""
+    removed = int(row["removed"])
+    exact = {
+        "verdict": "violated" if removed else "proven",
+        **dict.fromkeys(("lost", "lost, audit", "removed and named"), removed),
+        **dict.fromkeys(("open, audit", "undecided, audit", "violations, audit"), 0),
+        "sent, audit": int(row["received"]) + removed,
+        "ended, audit": row["received"],
+    }
+    least = {"acknowledged": int(row["messages"]), "duplicates, audit": int(row["duplicates"])}
+    return [
+        *(f"{name}: {value}, but it is {row[name]}" for name, value in exact.items() if row[name] != value),
+        *(f"{name}: {value} or more, but it is {row[name]}" for name, value in least.items() if int(row[name]) < value),
+    ]
 
 
 def _log(text: str) -> None:

@@ -15,26 +15,34 @@ from tests.needs import needs
 
 @needs("java", "mvn", "redis-server", "go")
 @pytest.mark.extended
-def test_run_with_kills_loses_nothing_and_keeps_its_journals(tmp_path: Path) -> None:
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("removed", "verdict"), [(0, "proven"), (1, "violated")])
+def test_run_with_kills_loses_only_the_removed_rows(tmp_path: Path, removed: int, verdict: str) -> None:
     folder, output = tmp_path / "run", tmp_path / "result.json"
-    flags = ["--messages=20000", "--kills=2", f"--folder={folder}", f"--output={output}"]
+    flags = ["--messages=150000", "--kills=2", f"--remove={removed}", f"--folder={folder}", f"--output={output}"]
 
     subprocess.run([sys.executable, "-m", "benchmarks.endurance", *flags], cwd=downloads.ROOT, check=True)
 
     (row,) = json.loads(output.read_text())["rows"]
-    assert row["sent"] >= row["received"] >= row["acknowledged"] >= 20_000
+    assert row["sent"] >= row["received"] + removed >= row["acknowledged"] >= 150_000
     assert (row["node kills"], row["Redis kills"]) == (1, 1)
-    assert (row["lost"], row["lost, audit"], row["violations, audit"]) == (0, 0, 0)
+    assert (row["lost"], row["lost, audit"], row["verdict"]) == (removed, removed, verdict)
     assert row["events"] > row["sent, audit"] > 0
-    assert len(list(folder.glob("*/journal/*.jsonl*"))) == 3
+    assert len({path.parent for path in folder.glob("*/journal/*.gz")}) == 2
 
 
-@pytest.mark.parametrize("change", [{"lost": 1}, {"verdict": "violated"}, {"acknowledged": 9}])
-def test_loss_violation_or_incomplete_load_fails(change: table.Row) -> None:
-    row: table.Row = {"messages": 10, "acknowledged": 10, "lost": 0, "verdict": "unproven"}
+@pytest.mark.parametrize("removed", [0, 2])
+def test_any_other_verdict_or_count_fails(removed: int) -> None:
+    figures = {"acknowledged": 10, "sent, audit": 11, "ended, audit": 11 - removed, "duplicates, audit": 3}
+    figures |= dict.fromkeys(("lost", "lost, audit", "removed and named"), removed)
+    figures |= dict.fromkeys(("open, audit", "undecided, audit", "violations, audit"), 0)
+    row: table.Row = {"messages": 10, "received": 11 - removed, "duplicates": 3, "removed": removed, **figures}
+    row["verdict"] = "violated" if removed else "proven"
 
-    assert not endurance.has_failed(row)
-    assert endurance.has_failed(row | change)
+    assert endurance.list_failures(row) == []
+    for name, wrong in [("verdict", "unproven"), *((name, abs(value - 1)) for name, value in figures.items())]:
+        (failure,) = endurance.list_failures(row | {name: wrong})
+        assert failure.startswith(f"{name}: ")
 
 
 def test_folder_of_an_earlier_run_is_refused(tmp_path: Path) -> None:
