@@ -53,15 +53,16 @@ def read_until(screen: IO[str], pattern: str) -> str:
     raise AssertionError(f"no line matches {pattern}:\n{printed}")
 
 
-def test_redis_is_killed_under_load_and_its_duplicates_are_explained() -> None:
+def test_redis_and_a_node_are_killed_under_load_and_the_duplicates_are_explained() -> None:
     assert len(read_steps(_PAGE)) == _PAGE.count("\n$ ")
     start, shown = read_steps(_PAGE)[0]
     with terminal(start, brief_java()) as cluster:
         servers = read_until(cluster, "ready")
         assert is_as_shown(servers, shown), servers
-        first, second = re.findall(r"^api (\S+)", servers, re.MULTILINE)
+        (first, api), (second, _) = re.findall(r"^api (\S+) pid (\d+)", servers, re.MULTILINE)
         address, redis = random.choice(re.findall(r"^redis (\S+) pid (\d+)", servers, re.MULTILINE))
-        page = _PAGE.replace("FIRST_API", first).replace("SECOND_API", second).replace("REDIS_PID", redis)
+        page = _PAGE.replace("FIRST_API", first).replace("SECOND_API", second)
+        page = page.replace("REDIS_PID", redis).replace("API_PID", api)
         steps = iter(read_steps(page)[1:])
         variables, _ = next(steps)
 
@@ -76,10 +77,13 @@ def test_redis_is_killed_under_load_and_its_duplicates_are_explained() -> None:
             print(f"$ {command}\n{printed}")
             assert is_as_shown(printed, shown), command
 
-        with urlopen(f"{first}/ADMIN/queues", timeout=60) as console:
+        with urlopen(f"{second}/ADMIN/queues", timeout=60) as console:
             assert "orders" in console.read().decode()
 
     report = json.loads((ROOT / "build/audit/report.json").read_text())
-    assert f"explained by the loss of Redis {address} at" in report["statement"]["text"]
+    assert report["jepsen"]["ok"] == 600
+    assert report["statement"]["ended"] == report["statement"]["sent"] >= 600
+    assert report["statement"]["undecided"] == 0
+    assert f"the loss of Redis {address} at" in report["statement"]["text"]
     assert report["statement"]["explained"] == report["statement"]["duplicates"]
     assert {row["queue"].endswith(".fifo") for row in report["tables"]["queues"]} == {False, True}
