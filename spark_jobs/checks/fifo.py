@@ -128,8 +128,10 @@ class GroupChecker:
             heappush(self._lowest, entry.sequence)
 
     def check(self, entry: GroupEvent) -> list[tuple[Kind, int]]:
-        """Returns what is wrong with a delivery in the present state."""
-        for sequence in [s for s, (until_ms, _) in self._held.items() if until_ms <= entry.time_ms]:
+        """Returns what is wrong with a delivery in the present state. A call holds its messages while it delivers,
+        even if it hides them for no time."""
+        ended = [s for s, (until_ms, call) in self._held.items() if until_ms <= entry.time_ms and call != entry.call]
+        for sequence in ended:
             del self._held[sequence]
             self._released.add(sequence)
         others = (s for s, (_, call) in self._held.items() if call != entry.call and s != entry.sequence)

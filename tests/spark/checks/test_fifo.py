@@ -54,6 +54,14 @@ def test_several_in_one_call_are_right_in_their_order_only() -> None:
     assert play.delivered(4, "b", 4, 3) == [(Kind.FIFO_ORDER, 3)]
 
 
+def test_a_call_that_hides_nothing_may_deliver_several_in_their_order() -> None:
+    play = Play()
+    play.sent(1, 1, 2)
+
+    assert play.delivered(2, "a", 1, 2, until_ms=2) == []
+    assert play.delivered(2, "b", 2, until_ms=2) == [(Kind.FIFO_ORDER, 1)]
+
+
 def test_overtaking_a_message_that_waits_is_wrong() -> None:
     play = Play()
     play.sent(1, 1, 2)
