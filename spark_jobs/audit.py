@@ -25,7 +25,7 @@ from cqs.faults import merge_faults
 from cqs.statement import Statement
 from spark_jobs.checks import accounts, deliveries, publishes
 from spark_jobs.checks.accounts import Period
-from spark_jobs.checks.evidence import ALWAYS_STORED_MS, MISSING_NODE, Doubt, Evidence, list_doubts
+from spark_jobs.checks.evidence import ALWAYS_STORED_MS, LOGGED_LATE_MS, MISSING_NODE, Doubt, Evidence, list_doubts
 from spark_jobs.checks.fairness import count_turns
 from spark_jobs.checks.figures import GROUPS, HOUR_MS, LABELS, with_span
 from spark_jobs.checks.findings import Kind, Tally, Totals, kind_in
@@ -46,7 +46,7 @@ from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_
 from spark_jobs.journal.archive import is_archive
 from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, Coverage, Delays, advance
-from spark_jobs.journal.integrity import NEVER_MS, Integrity
+from spark_jobs.journal.integrity import NEVER_MS, Integrity, find_last_stop_ms
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.renaming import rename_journal
 from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
@@ -201,7 +201,8 @@ def _judge(
         signs.update(
             count_signs(_select_sent(judged.messages, rules.window), judged.queues, journal.events, rules.window)
         )
-        return [Doubt("node", MISSING_NODE, 0, NEVER_MS)] * any(signs.values())
+        from_ms = find_last_stop_ms(journal.summaries) + LOGGED_LATE_MS  # A doubt reaches back that far.
+        return [Doubt("node", MISSING_NODE, from_ms, NEVER_MS)] * any(signs.values())
 
     return judge_steps(steps, evidence, stage, infer_nodes), signs or None
 

@@ -225,6 +225,12 @@ def check_integrity(files: Sequence[FileSummary], *, is_running: bool = False) -
     )
 
 
+def find_last_stop_ms(files: Iterable[FileSummary]) -> int:
+    """Returns when a server last stopped in order, or 0. The journal then has the runs of all servers that started
+    before, so one that is missing without a gap has started later."""
+    return max((run.ended_ms for run in _collect_runs(files).values() if run.is_stopped), default=0)
+
+
 def select_unread(known: Sequence[FileSummary], new: Sequence[FileSummary]) -> list[FileSummary]:
     """Leaves out the files that were read before. A good copy of a damaged one is left out too: it would close the gap,
     but not take back what was misread."""

@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 import pytest
 
 from cqs.runs import Run, decode_runs, encode_runs
-from spark_jobs.journal.integrity import FileSummary, GapKind, check_integrity, condense
+from spark_jobs.journal.integrity import FileSummary, GapKind, check_integrity, condense, find_last_stop_ms
 from spark_jobs.journal.reader import read_journal
 from tests.integration.test_journal_process import play
 from tests.sdk.server_process import ServerProcess
@@ -60,6 +60,11 @@ def test_an_older_journal_stands_for_one_run(name, began_ms):
     old = replace(file("host-1", 10, 40_000, ends=True), run="")
 
     assert list_gaps(old, file("w", 5, 99_000, *runs)) == [(GapKind.NO_JOURNAL, "other", 30, 60)]
+
+
+def test_a_server_that_stops_in_order_knows_all_that_started_before():
+    assert find_last_stop_ms([file("a", 1, 9, run("a", 1, 8, is_stopped=True), run("killed", 2, 9))]) == 8
+    assert find_last_stop_ms([summary(1, 9, ends=True)]) == 0
 
 
 def test_only_a_running_server_knows_that_no_other_has_started():
