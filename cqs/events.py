@@ -31,6 +31,8 @@ RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs
 """Message attributes in which a sender states its run, its own name, and the index of the message among its own."""
 UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
+NOTHING_COUNTED_MS = 1
+"""The `counted_ms` of a server whose census has not yet covered all queues."""
 STORED, ABSENT = "stored", "absent"
 """What a read of the store found after a write with an unknown outcome."""
 STATED_MAX = 128

@@ -64,7 +64,7 @@ class Journal:
         self.node = node_name(rules.node)
         self.run = ""
         """The id of the server's run, once it has one."""
-        self._sample_every = rules.sample_every
+        self._sample_every, self.is_sampled = rules.sample_every, rules.sample_every > 1
         self.file_age_ms = rules.file_age_ms
         self._arrivals: dict[int, int] = {}
         self._sent_to: set[int] = set()

@@ -12,7 +12,7 @@ A standalone node learns of sends from its journal. In a cluster, the node that 
 of sends from the marks that all nodes store. Since a mark may fail, it also reads a few idle shards in each round.
 
 With several data centres nothing is counted: a message that one has acknowledged may be missing in the other for any
-length of time.
+length of time. Nor is it for a sampled journal, which can prove no loss.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from itertools import islice
 import structlog
 
 from cqs import ids
+from cqs.events import NOTHING_COUNTED_MS
 from cqs.journal.journal import Journal
 from cqs.node.oldest import PAUSE_FACTOR, PERIOD_MS
 from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
@@ -93,18 +94,20 @@ class CensusRecorder:
             return
         self._notice_gap()
         self._round, self._problem = self._round + 1, ""
+        counted_ms = 0
         try:
-            await self._make_round()
+            counted_ms = await self._make_round()
             report_success()
         except Exception as error:
             self._report(error)
+        self._journal.record_counted(counted_ms or NOTHING_COUNTED_MS)
         if self._problem:
             _log.warning("census_not_recorded", reason=self._problem)
 
     @property
     def _is_counting(self) -> bool:
-        cluster = self._engine.cluster
-        return cluster.homes is None and cluster.maintenance.is_held and not self._journal.trouble
+        cluster, journal = self._engine.cluster, self._journal
+        return cluster.homes is None and cluster.maintenance.is_held and not (journal.trouble or journal.is_sampled)
 
     def _notice_gap(self) -> bool:
         """Has everything listed again if events were dropped or a node has gone, and returns whether it did."""
@@ -127,7 +130,8 @@ class CensusRecorder:
         if find_skew_ms(self._engine):
             self._after_gap_s = self._engine.clock.monotonic_s() + AFTER_GAP_S
 
-    async def _make_round(self) -> None:
+    async def _make_round(self) -> int:
+        """Returns until when all queues are counted, or 0 if some are not yet."""
         began_ms = await read_earliest_ms(self._engine)
         await self._watch_sends()
         self._idle_ms = began_ms
@@ -141,8 +145,7 @@ class CensusRecorder:
         for kind in (small, unseen, large):
             await self._count_all(kind, may_go_on=kind is large)
         counted_ms = min([began_ms, *(census.counted_ms for census in self._shards.values())])
-        if counted_ms and not self._unseen and self._journal.dropped == self._dropped:
-            self._journal.record_counted(counted_ms)
+        return 0 if self._unseen or self._journal.dropped != self._dropped else counted_ms
 
     async def _watch_sends(self) -> None:
         """Adds the shards that were sent to since the last round, or all if that is unknown. Raises

@@ -40,9 +40,10 @@ _RECORD_BYTES, _MINUTE_BYTES, _ADDRESS_BYTES = 300, 40, 16
 
 @dataclass(slots=True)
 class _Pass:
-    """Holds the progress of a pass over the addresses from before `began_ms`, and what the journal has of them."""
+    """Holds the progress of a pass over the addresses below `end`, and what the journal has of them."""
 
     began_ms: int = 0
+    end: int = 0
     position: int = 0
     messages: int = 0
     repeat_bytes: int = 0
@@ -105,8 +106,8 @@ class ShardCensus:
         read_ms = await read_earliest_ms(engine)
         engine.addresses.raise_above(ids.first_at(read_ms))  # No later send is covered if the clock is set back.
         if not self.is_in_pass:
-            now.began_ms = read_ms
-        addresses, read_to = await self._read(shard, now.position, end := ids.first_at(now.began_ms))
+            now.began_ms, now.end = read_ms, _find_end(engine, read_ms)
+        addresses, read_to = await self._read(shard, now.position, end := now.end)
         if await find_generation(engine.store, shard) is None:
             return len(addresses)
         parts = list(split_range(now.position, read_to, addresses))
@@ -135,18 +136,26 @@ class ShardCensus:
 
     def _record(self, shard: Queue, read_ms: int, start: int, end: int, addresses: Sequence[int]) -> None:
         """Records a range, unless the last pass found the same and nothing can have been sent into it since."""
-        last, now, sample = self._last, self._pass, self._journal.sample(addresses)
-        is_few = len(sample) <= FEW
-        census = build_census(read_ms, start, end, sample, () if is_few else last.listed)
-        is_final = end == ids.first_at(now.began_ms)
+        last, now = self._last, self._pass
+        is_few = len(addresses) <= FEW
+        census = build_census(read_ms, start, end, addresses, () if is_few else last.listed)
+        is_final = end == now.end
         key = (census.start, "" if is_final else census.end, *(minute.digest for minute in census.minutes))
         is_sent_to = self.sent_ms >= last.began_ms and ids.ms_of(end) > last.began_ms - SETTLED_MS
         if is_sent_to or key not in last.records:
             self._journal.record_census(shard, encode_census(census))
         now.records.add(key)
-        now.repeat_bytes += _RECORD_BYTES + _MINUTE_BYTES * len(census.minutes) + _ADDRESS_BYTES * len(sample) * is_few
+        now.repeat_bytes += (
+            _RECORD_BYTES + _MINUTE_BYTES * len(census.minutes) + _ADDRESS_BYTES * len(addresses) * is_few
+        )
         if not is_few:
             now.listed.update(one.digest for one in census.minutes if one.from_ms + MINUTE_MS + SETTLED_MS <= read_ms)
+
+
+def _find_end(engine: Engine, read_ms: int) -> int:
+    """Returns an address above those that were made before that time. They are ahead of a clock that was set back."""
+    newest = engine.addresses.next()
+    return newest if ids.ms_of(newest) > engine.clock.now_ms() else ids.first_at(read_ms)
 
 
 def find_skew_ms(engine: Engine) -> int:

@@ -14,6 +14,7 @@ from cqs import ids
 from cqs.census import MESSAGES_MAX, decode_census
 from cqs.cluster.cluster import build_standalone
 from cqs.errors import StoreUnavailable
+from cqs.events import NOTHING_COUNTED_MS
 from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.node import census, shard_census
@@ -206,11 +207,21 @@ async def test_a_fifo_send_that_may_be_taken_back_is_not_counted(watch):
     assert len(node.seen) == 1
 
 
-async def test_a_sampled_journal_counts_its_sample(watch):
+async def test_a_sampled_journal_gets_no_census(watch):
     node = await watch(sample_every=4)
-    sent = await node.send(await node.bench.create("orders"), 40)
+    await node.send(await node.bench.create("orders"), 40)
+
+    assert (await node.step(), node.counted_ms) == ([], 0)
+
+
+async def test_addresses_that_are_ahead_of_a_corrected_clock_are_counted(node, queue):
+    node.bench.engine.addresses.raise_above(ids.first_at(node.bench.clock.now_ms() + 86_400_000))
+    kept, lost = await node.send(queue, 2)
+    await node.bench.store.delete(queue, [lost])
+
     await node.step()
-    assert set() < node.seen == set(node.journal.sample(sent)) < set(sent)
+
+    assert (node.seen, node.gone) == ({kept}, {lost})
 
 
 @pytest.mark.usefixtures("small_limits")
@@ -221,7 +232,7 @@ async def test_a_backlog_takes_several_rounds_and_delays_no_small_queue(node, qu
     await node.step()
     await node.bench.store.delete(small, few[1:])
     await node.step()
-    assert (few[1] in node.gone, lost[-1] in node.gone, node.counted_ms) == (True, False, 0)
+    assert (few[1] in node.gone, lost[-1] in node.gone, node.counted_ms) == (True, False, NOTHING_COUNTED_MS)
 
     await node.step()
     assert node.gone == {*lost, few[1]}
@@ -234,10 +245,10 @@ async def test_a_pass_whose_records_may_have_been_dropped_counts_for_nothing(nod
     await node.step()
     node.journal.dropped = 1
     await node.step()
-    assert (len(node.seen), node.counted_ms) == (1_500, 0)
+    assert (len(node.seen), node.counted_ms) == (1_500, NOTHING_COUNTED_MS)
     await node.step()
     await node.step()
-    assert node.counted_ms
+    assert node.counted_ms > NOTHING_COUNTED_MS
 
 
 async def test_a_backlog_at_rest_is_seldom_recorded_and_more_seldom_listed(node, queue, monkeypatch):
@@ -258,9 +269,9 @@ async def test_nothing_is_claimed_until_every_queue_has_been_read(node, monkeypa
     monkeypatch.setattr(census, "ROUND_SHARDS", 2)
     for name in "abc":
         await node.bench.create(name)
-    assert (len(await node.step()), node.counted_ms) == (2, 0)
+    assert (len(await node.step()), node.counted_ms) == (2, NOTHING_COUNTED_MS)
     await node.step()
-    assert node.counted_ms
+    assert node.counted_ms > NOTHING_COUNTED_MS
 
 
 async def test_a_census_soon_follows_a_start_and_dropped_events(node, queue):
@@ -277,7 +288,7 @@ async def test_a_failing_census_claims_nothing_and_degrades_the_node_until_it_wo
     node.bench.store.fail("find", StoreUnavailable("away"), times=3)
     async with node.running(failures):
         assert not await node.let_run(150_000)
-        assert (list(failures.list_troubles()), node.counted_ms) == (["census"], 0)
+        assert (list(failures.list_troubles()), node.counted_ms) == (["census"], NOTHING_COUNTED_MS)
         assert await node.let_run(60_000)
         assert not failures.list_troubles()
 
