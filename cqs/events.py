@@ -237,8 +237,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     batch_ids: str = ""
     """alive: the ids of a batch that may have duplicates, separated by spaces."""
     intent: str = ""
-    """doubtful: the `Intent` of the write; "" from a server that records none. A write that got its ordinary event has
-    no such event. Any other has one, and another with its `outcome` once the store has been read. A move also has the
+    """doubtful: the `Intent` of the write; "" from a server that records none. A write that got its ordinary event in
+    time has no such event. Any other has one, and another with its `outcome` if the store was read. A move also has the
     fields `to_*`, and its copy has an intent of its own."""
     missing: str = ""
     """alive: addresses, separated by spaces, that this server found gone from this shard without knowing of their end.

@@ -15,12 +15,16 @@ from collections.abc import Sequence
 from cqs.clock import Clock
 from cqs.coherence.settling import Settler
 from cqs.errors import ServiceUnavailable, StoreUnavailable
-from cqs.intent import Intent, IntentLog, Write
+from cqs.intent import Found, Intent, IntentLog, Write
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
 from cqs.store.interface import Move, Store, TargetGone
 from cqs.store.scans import StoreScans
+
+SLOW_MS = 5_000
+_DATED = frozenset((Write.DELETE, Write.EXPIRE, Write.PURGE))
+"""The writes whose events may come for a message that was lost before, so that their time matters to the audit."""
 
 
 class Intents:
@@ -53,8 +57,12 @@ class Intents:
         return opened
 
     def end(self, opened: Sequence[Intent]) -> None:
-        """Closes intents whose events have been reported."""
+        """Closes intents whose events have been reported. A slow write that ends messages leaves its intents in the
+        journal, since another node's census may have missed the messages long before their event."""
         if opened and self._log is not None:
+            if opened[0].write in _DATED and self._now_ms() - opened[0].begun_ms > SLOW_MS:
+                for intent in opened:
+                    self._log.record_intent(intent, Found.UNREAD)
             self._log.end(opened)
 
     def fail(self, opened: Sequence[Intent], error: BaseException) -> None:

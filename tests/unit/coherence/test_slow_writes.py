@@ -1,0 +1,22 @@
+"""The journal says when a write began if its event comes late."""
+
+from unittest.mock import Mock, call
+
+import pytest
+
+from cqs.coherence.intents import SLOW_MS, Intents
+from cqs.intent import Found, Write
+from cqs.store.scans import StoreScans
+from tests.engine import make_bench
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+async def test_only_a_slow_expiry_leaves_its_intent(is_slow):
+    bench, log = await make_bench(), Mock()
+    intents = Intents(log, bench.clock, bench.store, StoreScans(), is_local=False)
+    opened = intents.begin(Write.EXPIRE, [(await bench.create("orders"), [1])])
+    bench.clock.advance_ms(SLOW_MS + is_slow)
+
+    intents.end(opened)
+
+    assert log.mock_calls[1:] == [*[call.record_intent(opened[0], Found.UNREAD)] * is_slow, call.end(opened)]
