@@ -30,7 +30,7 @@ Place = tuple[str, str, int, int, bool, bool, bool, int]
 PLACE = ("account", "queue", "uid", "generation", "is_fifo", "is_pool", "is_single_delivery", "shard")
 """The fields of a Place, which is a queue or one of its shards."""
 NOWHERE: Place = "", "", 0, 0, False, False, False, 0
-Record = tuple[str, int, Any, Any, list[Any] | tuple[()]]
+Record = tuple[str, int, Any, Any, list[Any] | tuple[Any, ...]]
 PlainIntent = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
 """The fields of a `cqs.intent.Intent`."""
 Orphans = dict[str, list[PlainIntent]]
