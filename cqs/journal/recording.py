@@ -23,7 +23,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import Recorder
 from cqs.journal.records import GOODBYE, pack_report
-from cqs.journal.recovery import delete_stale_spools, recover
+from cqs.journal.recovery import Watcher, delete_stale_spools, recover
 from cqs.journal.spool import Spool
 from cqs.util import system
 from cqs.util.frames import framed, take_frames
@@ -45,12 +45,12 @@ def serve(link: socket.socket, rules: JournalOptions, clock: Clock, spool: Spool
     trouble = _begin(recorder)
     recorder.adopt_orphans()
     _report(link, recorder, trouble)
-    looked_s = clock.monotonic_s()
+    watcher, looked_s = Watcher(rules.folder, clock), clock.monotonic_s()
     for head in _read_heads(link, spool.taken):
         recorder.record(head)
         if clock.monotonic_s() - looked_s >= _LOOK_S:
             looked_s = clock.monotonic_s()
-            recover(rules.folder, clock)
+            watcher.look()
             recorder.adopt_orphans()
         _report(link, recorder)
     recorder.close()

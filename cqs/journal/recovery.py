@@ -32,8 +32,39 @@ def recover(folder: Path, clock: Clock, dead_pid: int = 0) -> None:
                 spools.delete(name)
 
 
+def _list_dead_spools() -> set[str]:
+    """Returns the names of this user's spools whose processes are dead, without touching a disk."""
+    dead = set()
+    for name in spools.list_names():
+        with suppress(ValueError):
+            if spool := spools.claim(name):
+                spool.close()
+                dead.add(name)
+    return dead
+
+
+class Watcher:
+    """Recovers the journals of a folder's other servers when they die. It lists the folder, which may hold a month of
+    files, only for a dead spool that may belong to it."""
+
+    def __init__(self, folder: Path, clock: Clock) -> None:
+        self._folder, self._clock = folder, clock
+        self._foreign: set[str] = set()
+
+    def look(self) -> None:
+        """Recovers what has died since the last look. Never raises."""
+        dead = _list_dead_spools()
+        if dead - self._foreign:
+            recover(self._folder, self._clock)
+            with suppress(OSError):
+                self._foreign = dead - files.list_incarnations(self._folder)
+
+
 def _write_out(spool: Spool, folder: Path, clock: Clock) -> None:
-    recorder = Recorder(replace(_read_options(spool), folder=folder), clock, spool)
+    rules = _read_options(spool)
+    if spool.name in files.list_incarnations(rules.folder) and not rules.folder.samefile(folder):
+        return  # This folder is a copy, and the original needs the spool.
+    recorder = Recorder(replace(rules, folder=folder), clock, spool)
     try:
         recorder.resume()
         recorder.close(may_prune=False)

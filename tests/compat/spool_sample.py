@@ -23,9 +23,10 @@ def main() -> None:
     Path(sys.argv[1], "shm").mkdir(parents=True)
     os.chdir(sys.argv[1])
     spool.FOLDER, spool.RING_BYTES_MIN, spool.RING_BYTES_MAX = Path("shm"), 2_000, 2_000
-    leave_killed(Path("killed"))
+    leave_killed(folder := Path("recovered"))
+    shutil.copytree(folder, "killed")
     Path(f"{spool.locate(NAME)}.gz").write_bytes(gzip.compress(spool.locate(NAME).read_bytes(), mtime=0))
-    recover(shutil.copytree("killed", Path("recovered")), ManualClock())
+    recover(folder, ManualClock())
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
 from cqs.journal.reader import text_of_file
 from cqs.journal.recorder import Recorder
-from cqs.journal.recovery import delete_stale_spools, recover
+from cqs.journal.recovery import Watcher, delete_stale_spools, recover
 from cqs.message import Message
 from cqs.receipt import Receipt
 from cqs.testing.clock import ManualClock
@@ -130,6 +130,32 @@ def test_the_next_start_completes_the_file_and_gets_the_open_intents(folder: Pat
     recover(folder, ManualClock())
 
     check_recovered(folder)
+
+
+def test_a_copy_of_the_folder_leaves_the_spool_to_the_original_which_may_move(folder: Path) -> None:
+    leave_killed(folder)
+
+    recover(shutil.copytree(folder, folder.with_name("copy")), ManualClock())
+    recover(moved := folder.rename(folder.with_name("moved")), ManualClock())
+
+    check_recovered(moved)
+
+
+def test_a_folder_is_listed_only_when_a_spool_has_newly_died(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    server, listed = Server(folder), []
+    own, other = Watcher(folder, server.clock), Watcher(folder.parent, server.clock)
+    replace_in(monkeypatch, "cqs.journal.files", "os.listdir", lambda path: listed.append(path) or os.listdir(path))
+    own.look()
+    assert listed == []
+    server.die()
+    other.look()
+    listed.clear()
+
+    other.look()
+    assert listed == []
+    own.look()
+
+    check_whole(folder)
 
 
 def recover_until_killed(folder: Path, calls: int) -> bool:
