@@ -105,6 +105,8 @@ class Statement(Counts, frozen=True, kw_only=True):
     from_ms: int
     until_ms: int
     """The time until which every message is accounted for, or 0 if there is none yet."""
+    judged_ms: int = 0
+    """The time until which the events are judged, or 0 if unknown. `until_ms` also waits for the census."""
     windows: tuple[Window, ...] = ()
     """The windows in order of time. A window without a message or a gap is left out. Windows older than a day are
     merged into hours."""

@@ -36,7 +36,9 @@ def parse_statement(content: bytes | bytearray) -> Statement | None:
 def is_stalled(statement: Statement, now_ms: int, *, is_uploaded: bool) -> bool:
     """Returns whether a stream's time has stopped advancing, or a wrong clock has put it far ahead, which would hide
     that."""
-    return abs(now_ms - statement.until_ms) > (STALE_WITH_UPLOADS_MS if is_uploaded else STALE_MS)
+    return abs(now_ms - (statement.judged_ms or statement.until_ms)) > (
+        STALE_WITH_UPLOADS_MS if is_uploaded else STALE_MS
+    )
 
 
 def _is_valid(statement: Statement) -> bool:

@@ -532,12 +532,13 @@ groups:
       # Before its first batch, the audit has only the second gauge.
       - alert: CqsAuditStopped
         expr: >-
-          abs(time() - (max by (job) (last_over_time(cqs_audit_accounted_until_seconds[15m]))
+          abs(time() - (max by (job) (last_over_time(cqs_audit_judged_until_seconds[15m]))
+          or max by (job) (last_over_time(cqs_audit_accounted_until_seconds[15m]))
           or max by (job) (last_over_time(cqs_audit_read_until_seconds[15m])))) > 900
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The time until which messages are accounted for is not advancing"
+          summary: "The time until which the audit has judged the journal is not advancing"
           description: "The audit has stopped, can't keep up or lacks a server's journal files, or a clock is wrong. A loss would go unnoticed."
           runbook: docs/guides/alerts.md#cqsauditstopped

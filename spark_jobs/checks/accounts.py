@@ -38,6 +38,8 @@ class Period:
     is_final: bool
     """Whether no more events are expected for the period's last window."""
     gaps: Sequence[Doubt]
+    judged_ms: int = 0
+    """As in `cqs.statement.Statement`."""
 
     def judge(self, from_ms: int, wrong: int, undecided: int, length_ms: int = WINDOW_MS) -> WindowVerdict:
         """Returns the verdict of a window with so many losses or violations, and undecided messages."""

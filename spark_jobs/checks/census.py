@@ -13,11 +13,11 @@ COUNTED has the digest of the list that named the message, by which a later cens
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -29,7 +29,8 @@ from cqs.events import ABSENT, EventName
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
 from spark_jobs.checks.history import find_stored_ms, parse_address_ms
 from spark_jobs.common.staging import is_small, partition_by
-from spark_jobs.journal.tables import CENSUS, COUNTED, MISSING, STORED, Step, event_in, sent_at_ms
+from spark_jobs.journal.integrity import NEVER_MS
+from spark_jobs.journal.tables import CENSUS, COUNTED, MISSING, SOURCE_ENDED, STORED, Step, event_in, sent_at_ms
 
 IS_CENSUS = event_in(CENSUS)
 _BUCKETS_MIN = 32
@@ -71,16 +72,23 @@ class _Reads:
     addresses: set[str] = field(default_factory=set)
 
 
+_Record = tuple[int, int, Census]
+"""When a census began, when it was recorded, and the census."""
+_Parts = dict[tuple[str, str, str], _Reads]
+"""What the censuses of a shard say of one minute, by start, end and digest."""
+
+
 class Censuses:
     """Holds the censuses that an executor has met, until it has passed their ranges."""
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._records: dict[_Shard, dict[tuple[int, int, str], Census]] = defaultdict(dict)
-        """By when they began, when they were recorded, and their start. A census may come more than once."""
+        self._records: dict[_Shard, deque[_Record]] = defaultdict(deque)
+        self._unsorted: set[_Shard] = set()
+        self._kept = self._added = 0
         self._minute_ms = 0
-        self._reads: dict[_Shard, dict[tuple[str, str, str], _Reads]] = {}
-        """What the records say of that minute, by start, end and digest."""
+        self._reads: dict[_Shard, tuple[_Parts, int]] = {}
+        """The results of `_read_minute` for that minute."""
 
     def take_from(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Keeps the censuses among these sorted steps, and yields the other steps."""
@@ -90,19 +98,23 @@ class Censuses:
                 if row["at_ms"] <= self._evidence.recorded_ms:
                     with suppress(ValueError):  # The file's checksum shows a text that was changed.
                         census, shard = decode_census(row["census"]), (row["uid"], row["generation"], row["shard"])
-                        self._records[shard][census.read_ms, row["at_ms"], census.start] = census
+                        self._records[shard].append((census.read_ms, row["at_ms"], census))
+                        self._added += 1
+                        self._unsorted.add(shard)
                         self._reads.pop(shard, None)
             yield batch.filter(pc.invert(is_census)) if is_census.true_count else batch
 
     def forget_until(self, address: str) -> None:
-        """Drops the censuses that cover nothing above this address."""
-        for shard, records in self._records.items():
-            self._records[shard] = {key: census for key, census in records.items() if census.end > address}
+        """Drops the censuses that cover nothing above this address, whenever their number has doubled."""
+        if self._added > self._kept:
+            for shard, records in self._records.items():
+                self._records[shard] = deque(one for one in records if one[2].end > address)
+            self._kept, self._added = sum(map(len, self._records.values())), 0
 
     def look_up(self, steps: Sequence[Step]) -> list[Step]:
         """Returns the steps COUNTED and MISSING of the message that has these steps, as far as they are news."""
-        own = [step for step in steps if step.event not in (EventName.PUBLISHED, STORED, MISSING)]
-        if not (self._records and own) or any(_is_consumed(step, own) for step in own):
+        own = [step for step in steps if step.event not in (EventName.PUBLISHED, STORED, MISSING, SOURCE_ENDED)]
+        if not (self._records and own and ids.parse(own[0].address)) or any(_is_consumed(step, own) for step in own):
             return []
         place, stored_ms = min(own, key=lambda step: step.event == EventName.DEDUPLICATED), find_stored_ms(own)
         if stored_ms is None and any(step.outcome == ABSENT for step in own):
@@ -110,7 +122,8 @@ class Censuses:
         address, shard = place.address, (place.uid, place.generation, place.shard)
         known = next((step for step in own if step.event == COUNTED), Step(md5="none"))
         counting, others = dict[tuple[str, str, str], list[int]](), []
-        for (start, end, digest), reads in self._find_reads(shard, address).items():
+        latest_ms = (stored_ms or place.at_ms + WRITE_MS_MAX) + self._evidence.skew_ms
+        for (start, end, digest), reads in self._find_reads(shard, address, latest_ms).items():
             if digest == known.md5 or address in reads.addresses:
                 counting[start, end, digest] = reads.times
             elif start <= address < end:
@@ -119,7 +132,7 @@ class Censuses:
         firsts = filter(None, [stored_ms, *(times[0] for times in counting.values())])
         since_ms = min(firsts, default=place.at_ms + WRITE_MS_MAX) + self._evidence.skew_ms
         absences = [lists[at][1] for lists in others if (at := bisect_left(lists, (since_ms + 1,))) < len(lists)]
-        known_gone_ms = min((step.at_ms for step in steps if step.event == MISSING), default=1 << 62)
+        known_gone_ms = min((step.at_ms for step in steps if step.event == MISSING), default=NEVER_MS)
         gone_ms = min([known_gone_ms, *absences])
         sightings = [(times[at - 1], key[2]) for key, times in counting.items() if (at := bisect_left(times, gone_ms))]
         seen_ms, digest = max(sightings, default=(0, ""))
@@ -129,13 +142,16 @@ class Censuses:
             *[new._replace(event=MISSING, at_ms=gone_ms)] * (gone_ms < known_gone_ms),
         ]
 
-    def _find_reads(self, shard: _Shard, address: str) -> dict[tuple[str, str, str], _Reads]:
+    def _find_reads(self, shard: _Shard, address: str, stored_ms: int) -> _Parts:
         from_ms = parse_address_ms(address) // MINUTE_MS * MINUTE_MS
         if from_ms != self._minute_ms:
             self._minute_ms, self._reads = from_ms, {}
-        if shard not in self._reads:
-            self._reads[shard] = _read_minute(self._records.get(shard, {}), from_ms)
-        return self._reads[shard]
+        if shard in self._unsorted:
+            self._unsorted.remove(shard)
+            self._records[shard] = deque(sorted(self._records[shard], key=itemgetter(0, 1)))
+        if shard not in self._reads or self._reads[shard][1] <= stored_ms:
+            self._reads[shard] = _read_minute(self._records[shard], from_ms, stored_ms)
+        return self._reads[shard][0]
 
 
 def _is_consumed(step: Step, steps: Sequence[Step]) -> bool:
@@ -144,12 +160,15 @@ def _is_consumed(step: Step, steps: Sequence[Step]) -> bool:
     return step.event == EventName.MOVED or (is_delete and any(other.received_ms for other in steps))
 
 
-def _read_minute(records: dict[tuple[int, int, str], Census], from_ms: int) -> dict[tuple[str, str, str], _Reads]:
-    """Gathers what the censuses of a shard say of one minute. A damaged list counts as left out."""
+def _read_minute(records: deque[_Record], from_ms: int, stored_ms: int) -> tuple[_Parts, int]:
+    """Gathers what the sorted censuses of a shard say of one minute, until one finds it empty after `stored_ms`, and
+    also returns when that one began. Drops those that end before the minute. A damaged list counts as left out."""
     lowest, above = (ids.text_of(ids.first_at(ms)) for ms in (from_ms, from_ms + MINUTE_MS))
-    found: dict[tuple[str, str, str], _Reads] = defaultdict(_Reads)
+    while records and records[0][2].end <= lowest:
+        records.popleft()
+    found: _Parts = defaultdict(_Reads)
     lists: dict[str, set[str]] = defaultdict(set)
-    for (read_ms, at_ms, _), census in sorted(records.items()):
+    for read_ms, at_ms, census in records:
         if (start := max(census.start, lowest)) >= (end := min(census.end, above)):
             continue
         at = bisect_left(census.minutes, from_ms, key=attrgetter("from_ms"))
@@ -163,4 +182,6 @@ def _read_minute(records: dict[tuple[int, int, str], Census], from_ms: int) -> d
                 reads.addresses.update(ids.texts_of(minute.list_addresses() or ()))
         if not minute or (minute.packed and reads.addresses):
             reads.lists.append((read_ms, at_ms))
-    return found
+        if not minute and (start, end) == (lowest, above) and read_ms > stored_ms:
+            return found, read_ms
+    return found, NEVER_MS

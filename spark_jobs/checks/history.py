@@ -19,7 +19,19 @@ from cqs.statement import WINDOW_MS, Status
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.queues import QueueFacts
-from spark_jobs.journal.tables import ARRIVED, CHANGES, COUNTED, ENDS, RECEIVES, SENDS, STORED, Step, to_arrow
+from spark_jobs.journal.tables import (
+    ARRIVED,
+    CHANGES,
+    COUNTED,
+    ENDS,
+    RECEIVES,
+    SENDS,
+    SOURCE_ENDED,
+    SOURCE_GONE,
+    STORED,
+    Step,
+    to_arrow,
+)
 
 FROM_SEND = ("uid", "account", "queue", "generation", "tenant", "sequence", "run", "sender", "index", "shard")
 """The fields that a message has from its send, or else from any other step."""
@@ -141,7 +153,7 @@ def is_sighting(step: Step) -> bool:
 def find_stored_ms(steps: Sequence[Step]) -> int | None:
     """Returns the earliest time by which these steps show that their message had been stored, if they do. A duplicate
     may be answered while the first write is still under way."""
-    times = [step.at_ms for step in steps if step.event in SENDS or is_sighting(step)]
+    times = [step.at_ms for step in steps if step.event in (*SENDS, SOURCE_GONE) or is_sighting(step)]
     times += [step.at_ms + WRITE_MS_MAX for step in steps if step.event == EventName.DEDUPLICATED]
     return min(times, default=None)
 
@@ -166,6 +178,8 @@ class History:
         self.intents = [step for step in self.doubts if step.intent != Intent.ADD]
         """The writes without an ordinary event that were to add the message, and those that may have been to end it."""
         self.sightings = list(filter(is_sighting, self.steps))
+        self.handovers = self.select(SOURCE_GONE) if self.adds and not self.select(SOURCE_ENDED) else []
+        """The steps that show that an unrecorded move has stored it."""
         self.gone = next((step for step in self.ends if step.event != EventName.EXPIRED), None)
         """Its first delete or move."""
         self.address_ms = parse_address_ms(self.steps[0].address)
@@ -240,6 +254,8 @@ class History:
         message = self.message
         if self.select(EventName.DEDUPLICATED) and (self.adds or not message.is_pool):
             message.is_known, message.sent_ms, message.visible_ms = True, self.address_ms, 0
-        message.is_followed = message.is_known or message.is_stored or bool(self.sightings or self.changes)
+        message.is_followed = (
+            message.is_known or message.is_stored or bool(self.sightings or self.changes or self.handovers)
+        )
         message.is_heard |= message.is_followed
         message.message_id = next((step.message_id for step in self.adds if step.message_id), message.message_id)

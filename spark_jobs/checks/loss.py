@@ -1,6 +1,7 @@
 """The rule for loss.
 
-The audit follows a message from its acknowledged send. If a fault cut its send short, it follows it once it is seen.
+The audit follows a message from its acknowledged send. If a fault cut its send short, it follows it once it is seen,
+and the copy of a move also once its source is gone.
 
 1. A message has **ended** if a consumer deleted it, or if it was moved.
 2. It is **gone** once a record shows that the store lacks it: a census, a server that missed it, or the age of its
@@ -87,7 +88,10 @@ def decide_fate(history: History, evidence: Evidence) -> None:
 def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
     """Returns when a record first showed the message gone. The age of the oldest message covers recorded sends only."""
     stored_ms = history.sends[0].at_ms if history.sends else find_stored_ms(history.steps) or history.address_ms
-    times = [step.at_ms for step in history.select(MISSING) if stored_ms <= step.at_ms <= evidence.recorded_ms]
+    times = [step.at_ms for step in history.select(MISSING)]
+    if history.handovers and not history.sightings:
+        times += [max(step.at_ms, stored_ms) for step in history.adds if step.outcome == ABSENT]
+    times = [at_ms for at_ms in times if stored_ms <= at_ms <= evidence.recorded_ms]
     queue = history.queue if history.sends else QueueFacts()
     passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
     return min(filter(None, [*times, passed_ms]), default=None)
@@ -98,7 +102,8 @@ def _find_end(history: History, evidence: Evidence, *, is_absent: bool) -> tuple
     message, queue = history.message, history.queue
     gone_ms = (message.missing_ms or NEVER_MS) + evidence.skew_ms
     for step in history.ends:  # An expiry, or a job that was cancelled.
-        if step.at_ms - LOGGED_LATE_MS <= gone_ms or gone_ms > history.address_ms + ALWAYS_STORED_MS:
+        begun_ms = step.begun_ms or step.at_ms - LOGGED_LATE_MS
+        if begun_ms <= gone_ms or gone_ms > history.address_ms + ALWAYS_STORED_MS:
             return step.event, step.at_ms
     for step in reversed(_list_intents(history, evidence)):
         if step.intent in _FATES and (is_absent or step.outcome == ABSENT):
@@ -170,7 +175,12 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
         return
 
     gone_ms = message.missing_ms or evidence.read_ms
-    seen_ms = max([message.sent_ms or 0, *(step.time_ms for step in history.sightings if step.time_ms <= gone_ms)])
+    seen_ms = max(
+        [
+            message.sent_ms or history.address_ms,
+            *(step.time_ms for step in history.sightings if step.time_ms <= gone_ms),
+        ]
+    )
     is_waiting = message.is_followed and not message.deliveries
     is_overdue = is_waiting and evidence.is_drained and _is_due(history, evidence) and not message.is_passed
     is_gone = message.is_missing or (is_overdue and not evidence.has_store)
@@ -190,7 +200,7 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
         if judged.status is Status.UNDECIDED:
             yield history.note(Kind.PERHAPS_ENDED, since_ms, judged, IN_A_GAP)
         else:
-            yield history.note(Kind.LOST, since_ms, judged, moved if message.is_known else NOT_RECORDED)
+            yield history.note(Kind.LOST, since_ms, judged, moved or NOT_RECORDED * (not message.is_known))
     if is_overdue:
         yield history.note(Kind.NOT_RECEIVED, since_ms, evidence.judge(Kind.NOT_RECEIVED, seen_ms, gone_ms))
     elif is_waiting and not message.is_missing:

@@ -6,8 +6,10 @@ A step is one event from the journal, and a queue's generation is the number of 
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any
 
 from pyspark.sql import DataFrame
@@ -17,7 +19,7 @@ from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
-from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, QUEUE, event_in
+from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, IS_SOURCE_GONE, QUEUE, event_in
 
 CALL_COUNTS = ("receives", "empty", "given_back")
 BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")
@@ -40,12 +42,13 @@ class QueueFacts:
     begun_ms: dict[int, int] = field(default_factory=dict)
     """When the purge or deletion of each of those times began, if that is recorded."""
     records: list[tuple[int, int]] = field(default_factory=list)
-    """When a server read the time of the oldest stored message (`cqs.node.oldest`), and that time."""
+    """When a server read the time of the oldest stored message (`cqs.node.oldest`), and that time. Both ascend."""
 
     def find_missing_ms(self, sent_ms: int, evidence: Evidence) -> int | None:
         """Returns when a message from that time was known to have left the store, if it was. Without any record, that
         is after the longest possible life."""
-        times = [at_ms for at_ms, oldest_ms in self.records if sent_ms < oldest_ms]
+        first = bisect_right(self.records, sent_ms, key=itemgetter(1))
+        times = [at_ms for at_ms, _ in self.records[first : first + 1]]
         if not self.records and evidence.is_live:
             times = [sent_ms + RETENTION_MS + HELD_MS]
         return min((at_ms for at_ms in times if at_ms <= evidence.recorded_ms), default=None)
@@ -87,6 +90,7 @@ def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
         *("max(is_pop OR is_single_delivery) AS has_pops", "max(is_fifo) AS has_fifo", "max(is_pool) AS has_pool"),
         f"max({event_in(CENSUS)}) AS has_census",
         f"max({event_in(EventName.DOUBTFUL)}) AS has_doubts",
+        f"max({IS_SOURCE_GONE}) AS has_unrecorded_moves",
         "max(run != '' OR sender != '' OR index >= 0) AS has_senders",
         *[f"min({label}) != max({label}) AS has_{name}s" for name, label in labels.items()],
     )
@@ -96,7 +100,7 @@ def gather_facts(queues: Iterable[dict[str, Any]], steps: Sequence[dict[str, Any
     """Returns the facts by uid, from the rows of `summarize_queues` and `merge_queue_steps`."""
     facts = {row["uid"]: QueueFacts(row["account"], row["queue"], row["asked_ms"], row["has_pops"]) for row in queues}
     settled = {(step["uid"], step["begun_ms"]) for step in steps if step["outcome"]}
-    for step in steps:
+    for step in sorted(steps, key=itemgetter("at_ms")):
         queue, at_ms = facts.setdefault(step["uid"], QueueFacts()), step["at_ms"]
         if step["begun_ms"]:
             queue.begun_ms[at_ms] = step["begun_ms"]
@@ -109,6 +113,6 @@ def gather_facts(queues: Iterable[dict[str, Any]], steps: Sequence[dict[str, Any
                 queue.doubts.append((step["generation"], at_ms))
             case EventName.QUEUE_DELETED:
                 queue.deleted_ms = min(queue.deleted_ms or at_ms, at_ms)
-            case EventName.ALIVE:
+            case EventName.ALIVE if not queue.records or step["oldest_ms"] > queue.records[-1][1]:
                 queue.records.append((at_ms, step["oldest_ms"]))
     return facts

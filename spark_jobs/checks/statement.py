@@ -22,6 +22,8 @@ DAY_MS = 24 * HOUR_MS
 SHOWN_MS = 30 * DAY_MS
 INCIDENTS_MAX = 200
 _CAUSES_NAMED = 2
+_CENSUS_LAG_MS = 900_000
+"""The answer says so if the census is further behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,11 +66,12 @@ class Ledger:
         Without the store, it covers an open message only as far as the judged records show that it still waits."""
         pending = [one.first_ms - 1 for one in self.tallies if one.status is Status.PENDING]
         gaps = [doubt for doubt in evidence.doubts if doubt.is_gap]
+        judged_ms = min([complete_ms, *pending])
         waiting = [window_ms for window_ms, counts in self.windows.items() if counts["open"]]
         waiting += [complete_ms // WINDOW_MS * WINDOW_MS] * is_running  # Or the next send would set the time back.
         if waiting and not (evidence.has_store or evidence.is_drained):
             complete_ms = min(complete_ms, max(min(waiting), min(evidence.recorded_ms, evidence.counted_ms)))
-        return Period(from_ms, min([complete_ms, *pending]), not (is_running or pending), gaps)
+        return Period(from_ms, min(complete_ms, judged_ms), not (is_running or pending), gaps, judged_ms)
 
 
 def _measure_window(from_ms: int, latest_ms: int) -> int:
@@ -103,10 +106,14 @@ def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_m
         if from_ms:
             windows.append(Window(from_ms=from_ms, until_ms=from_ms + length_ms, verdict=verdict, **counts))
     until_ms = period.until_ms if period.until_ms > period.from_ms else 0
+    sentences = list(_describe(ledger, gaps, until_ms, popped))
+    if period.judged_ms - max(period.until_ms, period.from_ms, evidence.counted_ms) > _CENSUS_LAG_MS:
+        sentences.append(f"The census is behind: the events are judged until {format_minute(period.judged_ms)}.")
     return Statement(
-        text=" ".join(_describe(ledger, gaps, until_ms, popped)),
+        text=" ".join(sentences),
         from_ms=shown_ms,
         until_ms=until_ms,
+        judged_ms=period.judged_ms if period.judged_ms > period.from_ms else 0,
         windows=tuple(windows),
         incidents=tuple(incidents),
         examples=tuple(ledger.examples),

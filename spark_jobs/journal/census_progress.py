@@ -14,8 +14,6 @@ from cqs.census import MINUTE_MS, Census
 from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 
 KNOWN_MAX = 20_000
-SILENT_MS_MAX = 86_400_000
-"""Servers that have recorded no progress for so long take no censuses any more, as with a second data centre."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +30,7 @@ class CensusProgress:
     def add(self, files: Sequence[FileSummary], recorded_ms: int) -> CensusProgress:
         """Returns the progress after these files. The records until `recorded_ms` count."""
         marks = sorted({*self.marks, *(mark for file in files for mark in file.counted)})
-        past = [mark for mark in marks if recorded_ms - SILENT_MS_MAX < mark[0] <= recorded_ms]
+        past = [mark for mark in marks if mark[0] <= recorded_ms]
         times = [file.active_ms for file in files if file.active_ms and not file.censuses]
         busy_ms = max([self.busy_ms, *times])
         new = frozenset(key for file in files for key, read_ms in file.censuses if read_ms > busy_ms + MINUTE_MS)

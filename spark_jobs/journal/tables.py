@@ -12,7 +12,7 @@ import msgspec
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from cqs.events import COLUMNS, EventName, Line
+from cqs.events import ABSENT, COLUMNS, EventName, Intent, Line
 from spark_jobs.common.staging import to_spark, union_all
 
 
@@ -45,6 +45,8 @@ CENSUS = "census"
 """The step that holds a census of a shard."""
 COUNTED = "counted"
 """The step that says when a census last counted the message. Its `md5` is the digest of that list."""
+SOURCE_GONE, SOURCE_ENDED = "source_gone", "source_ended"
+"""The steps that tell the copy of an unrecorded move what became of its source (`spark_jobs.checks.moves`)."""
 QUEUE = ["account", "queue", "uid"]
 
 
@@ -109,6 +111,7 @@ def event_in(*names: EventName | str) -> str:
 IS_RECEIVE = event_in(*RECEIVES)
 IS_HIDE = event_in(EventName.HIDDEN)
 BEGINS = event_in(*SENDS)
+IS_SOURCE_GONE = f"intent = '{Intent.MOVE}' AND outcome = '{ABSENT}'"
 TIME_MS = (
     f"CASE WHEN {IS_RECEIVE} THEN received_ms "
     f"WHEN {IS_HIDE} THEN greatest(least(at_ms, hidden_until_ms), received_ms) ELSE at_ms END"
@@ -120,20 +123,23 @@ may be received again before that; so it counts from when it was requested, but 
 def select_steps(events: DataFrame) -> DataFrame:
     """Converts the events to STEPS, and adds a step for the arrival of each moved message in its new queue. Only later
     events tell whether that queue is a pool. The steps of a queue itself have no address. The step of a publish has the
-    publish's id and topic in `message_id`. A record of missing messages becomes a step of each."""
+    publish's id and topic in `message_id`, and the intent of a move has the copy's address there. A record of missing
+    messages becomes a step of each."""
     renamed = {
-        "event": f"'{ARRIVED}'",
+        "event": f"if({event_in(EventName.MOVED)}, '{ARRIVED}', '{SOURCE_GONE}')",
+        **dict.fromkeys(("intent", "outcome"), "''"),
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
         "is_fifo": "sequence > 0",
         **dict.fromkeys(("is_pool", "is_single_delivery"), "false"),
         "receive_number": "0L",
     }
-    moved = events.where(event_in(EventName.MOVED))
+    moved = events.where(f"{event_in(EventName.MOVED)} OR {IS_SOURCE_GONE}")
     arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in Step._fields])
     own = {
         "address": "explode(if(missing != '', split(missing, ' '), array(address)))",
         "event": f"CASE WHEN missing != '' THEN '{MISSING}' WHEN census != '' THEN '{CENSUS}' ELSE event END",
-        "message_id": f"if({event_in(EventName.PUBLISHED)}, publish_id || ' to ' || topic, message_id)",
+        "message_id": f"""CASE WHEN {event_in(EventName.PUBLISHED)} THEN publish_id || ' to ' || topic
+            WHEN intent = '{Intent.MOVE}' THEN to_address ELSE message_id END""",
     }
     steps = events.where("uid != 0").selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
     return union_all(steps, arrivals)

@@ -1,7 +1,9 @@
 """The rule for loss, on the steps of a few messages. Each case is judged at once, and step by step as a stream does.
 Runs without Spark. Times are in seconds."""
 
+from bisect import bisect_left
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pyarrow as pa
 import pytest
@@ -92,6 +94,9 @@ CASES = {
     "purged later": (LOST, GONE, purge(950)),
     "purged right after": (LOST, GONE, purge(902)),
     "expired later": (LOST, GONE, step("expired", 950)),
+    "expired right after": (LOST, GONE, step("expired", 902, begun_ms=901_000)),
+    "an expiry that is logged late": (ENDED, GONE, step("expired", 950, begun_ms=899_000)),
+    "a purge that is logged late": (ENDED, PASSED, purge(950)._replace(begun_ms=899_000)),
     "purged before": (ENDED, purge(800), PASSED),
     "counted after a gap": (LOST, COUNTED, crash(300, 310), census(400, A, B, is_listed=False), GONE),
     "not counted after a gap": (UNDECIDED, COUNTED, crash(300, 310), GONE),
@@ -120,6 +125,7 @@ CASES = {
     "shown again in a gap": (ENDED, step("received", 300), crash(301, 302), step("received", 310), purge(320)),
 }
 CONSUMED = step("received", 300), step("deleted", 301)
+MOVED = step("source_gone", 110)
 UNSENT = {
     "never seen": ("", *intent("add", 100), GONE),
     "found absent": ("", *intent("add", 100, "absent", 140), GONE),
@@ -127,6 +133,10 @@ UNSENT = {
     "found stored, and gone": (LOST, *intent("add", 100, "stored", 110), GONE),
     "counted, and gone": (LOST, *intent("add", 100), COUNTED, GONE),
     "counted, and purged": (ENDED, *intent("add", 100), COUNTED, purge(300)),
+    "moved here, and absent": (LOST, *intent("add", 100, "absent", 140), MOVED),
+    "moved here, and not counted": (LOST, *intent("add", 100), MOVED, GONE),
+    "moved here, and purged": (ENDED, *intent("add", 100, "absent", 140), MOVED, purge(105)),
+    "its source was deleted": ("", *intent("add", 100, "absent", 140), MOVED, step("source_ended", 110), GONE),
     "consumed": (ENDED, *intent("add", 100), *CONSUMED),
     "acknowledged to a repeat": (OPEN, *intent("add", 100), step("deduplicated", 110)),
     "acknowledged to a repeat, and gone": (LOST, *intent("add", 100), step("deduplicated", 110), GONE),
@@ -172,6 +182,23 @@ def test_waiting_message_keeps_one_step_for_all_its_counts():
     kept = judge_in_turn([SENT, COUNTED, *counts], Evidence(is_live=True))[A]["steps"]
 
     assert sorted((one["at_ms"], one["event"]) for one in kept) == [(101_000, "sent"), (839_500, "counted")]
+
+
+def test_message_that_is_stored_late_is_not_judged_by_the_census_that_settled_its_neighbour():
+    rows = judge(SENT, census(200), step("sent", 250, B), census(300, B), census(400))
+
+    assert (rows[A]["missing_ms"], rows[B]["missing_ms"]) == (200_000, 400_000)
+
+
+def test_work_grows_with_the_number_of_censuses_and_not_with_its_square(monkeypatch):
+    searches, steps = Mock(wraps=bisect_left), []
+    monkeypatch.setattr("spark_jobs.checks.census.bisect_left", searches)
+    for at_s in range(120, 6_120, 60):
+        address, end = ids.first_at(at_s * 1_000), ids.first_at(at_s * 1_000 + 29_000)
+        steps += [step("sent", at_s, address), census(at_s + 30, address, end=end), step("expired", at_s + 60, address)]
+
+    assert [row["state"] for row in judge_at_once(steps, Evidence()).values()] == [ENDED] * 100
+    assert searches.call_count < 1_000
 
 
 def test_gap_at_another_time_does_not_stand_for_a_send():

@@ -4,7 +4,10 @@ import msgspec
 
 from cqs.census import build_census, encode_census
 from cqs.ids import first_at
-from spark_jobs.checks.statement import Ledger
+from spark_jobs.checks.accounts import COUNTS
+from spark_jobs.checks.evidence import Evidence
+from spark_jobs.checks.statement import Ledger, build_statement
+from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.coverage import Coverage, Delays, advance
 from spark_jobs.journal.decoding import SUMMARY, decode_files
 from spark_jobs.journal.integrity import FileSummary
@@ -66,3 +69,15 @@ def test_open_message_is_accounted_for_until_the_last_count_that_was_judged(tmp_
         return Ledger({began_ms: {"open": count}}).find_period(evidence, began_ms, now_ms, is_running=True).until_ms
 
     assert (find_until_ms(1), find_until_ms(0)) == (now_ms - 125_000, now_ms // 60_000 * 60_000)
+
+
+def test_census_that_never_ends_holds_back_the_accounted_time_and_not_the_judged_one():
+    now_ms = 3 * 86_400_000
+    progress = CensusProgress().add([FileSummary("", counted=((61_000, 1),))], now_ms)
+    evidence = Evidence(counted_ms=progress.find_counted_ms(now_ms))
+    ledger = Ledger({60_000: dict.fromkeys(COUNTS, 0) | {"open": 1}})
+
+    statement = build_statement(ledger, ledger.find_period(evidence, 60_000, now_ms, is_running=True), evidence, now_ms)
+
+    assert (statement.until_ms, statement.judged_ms) == (0, now_ms)
+    assert statement.text.endswith("The census is behind: the events are judged until 1970-01-04 00:00.")

@@ -420,6 +420,8 @@ CASES = {
             'cqs_audit_accounted_until_seconds{job="ahead"}': "0+60x15 99999x23 2400+60x9",
             'cqs_audit_accounted_until_seconds{job="starting"}': "_x22 0x12 1500+60x15",
             'cqs_audit_accounted_until_seconds{job="running"}': "-720+60x50",
+            'cqs_audit_accounted_until_seconds{job="backlog"}': "60x50",
+            'cqs_audit_judged_until_seconds{job="backlog"}': "0+60x50",
         },
         {30: [], 34: ['job="stuck"', 'job="no file"', 'job="ahead"'], 41: []},
     ),

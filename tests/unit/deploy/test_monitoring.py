@@ -37,6 +37,7 @@ AUDITED = {
     "cqs_audit_messages": ("state",),
     "cqs_audit_findings": ("status", "kind", "cause"),
     "cqs_audit_accounted_until_seconds": (),
+    "cqs_audit_judged_until_seconds": (),
     "cqs_audit_read_until_seconds": (),
     "cqs_audit_last_loss_seconds": (),
     "cqs_audit_last_violation_seconds": (),
