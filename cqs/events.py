@@ -33,8 +33,6 @@ UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
 NOTHING_COUNTED_MS = 1
 """The `counted_ms` of a server whose census has not yet covered all queues."""
-STORED, ABSENT = "stored", "absent"
-"""What a read of the store found after a write with an unknown outcome."""
 STATED_MAX = 128
 """How many bytes of the attributes `cqs.run`, `cqs.sender` and `cqs.index` are kept. Without a limit, one sender could
 fill the buffer, and every report."""
@@ -111,14 +109,24 @@ class EventName(StrEnum):
     CLOSED = "closed"
 
 
-class Intent(StrEnum):
-    """Names what a write to the store is to do with a message."""
+class Write(StrEnum):
+    """Names what a write is to do, as the journal spells it."""
 
     ADD = "add"
     DELETE = "delete"
     MOVE = "move"
     EXPIRE = "expire"
     POP = "pop"
+    PURGE = "purge"
+    """Ends the queue's generation and all before it, by a purge or by deleting the queue. It has no addresses."""
+
+
+class Found(StrEnum):
+    """Names what a read of the store found of an intent's messages, or for a purge of the queue's generation."""
+
+    UNREAD = ""
+    STORED = "stored"
+    ABSENT = "absent"
 
 
 class Head(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, kw_only=True):
@@ -215,7 +223,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     outcome: str = ""
     """A `cqs.topic.CopyOutcome`, UNMATCHED or DUPLICATE. If a queue took the copy, `queue` is that one and `address`
     the id that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`.
-    doubtful: STORED or ABSENT, as a read of the store found the message at `at_ms`; "" if it was not read.
+    doubtful: what a read of the store has `Found` of the message at `at_ms`.
     queue_doubtful: the same of the queue in this generation."""
     endpoint: str = ""
     reason: str = ""
@@ -237,7 +245,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     batch_ids: str = ""
     """alive: the ids of a batch that may have duplicates, separated by spaces."""
     intent: str = ""
-    """doubtful: the `Intent` of the write; "" from a server that records none. A write that got its ordinary event in
+    """doubtful: what the `Write` was to do; "" from a server that records none. A write that got its ordinary event in
     time has no such event. Any other has one, and another with its `outcome` if the store was read. A move also has the
     fields `to_*`, and its copy has an intent of its own."""
     missing: str = ""

@@ -11,32 +11,12 @@ a read of the store then settles what became of the write:
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import StrEnum
 from typing import Protocol
 
 import msgspec
 
+from cqs.events import Found, Write
 from cqs.queue import Queue
-
-
-class Write(StrEnum):
-    """Names what a write is to do, as the journal spells it."""
-
-    ADD = "add"
-    DELETE = "delete"
-    MOVE = "move"
-    EXPIRE = "expire"
-    POP = "pop"
-    PURGE = "purge"
-    """Ends the queue's generation and all before it, by a purge or by deleting the queue. It has no addresses."""
-
-
-class Found(StrEnum):
-    """Names what a read of the store found of an intent's messages, or for a purge of the queue's generation."""
-
-    UNREAD = ""
-    STORED = "stored"
-    ABSENT = "absent"
 
 
 class Intent(msgspec.Struct, frozen=True, gc=False, eq=False):

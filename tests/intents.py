@@ -1,6 +1,6 @@
 """An intent log in memory, which also notices a message that is added or ended without an open intent."""
 
-from cqs.intent import Found, Write
+from cqs.events import Found, Write
 from tests.engine import make_bench
 
 EVENTS = {

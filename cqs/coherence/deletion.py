@@ -9,7 +9,8 @@ from typing import cast
 from cqs.coherence.intents import Intents
 from cqs.errors import OutcomeUnknown
 from cqs.event_listener import EventListener
-from cqs.intent import Intent, Write
+from cqs.events import Write
+from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.store.interface import LocalStore, Store
 

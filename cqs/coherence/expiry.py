@@ -40,8 +40,9 @@ from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError
 from cqs.event_listener import EventListener
+from cqs.events import Write
 from cqs.failure import Failure
-from cqs.intent import Intent, Write
+from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged

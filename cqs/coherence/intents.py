@@ -15,7 +15,8 @@ from collections.abc import Sequence
 from cqs.clock import Clock
 from cqs.coherence.settling import Settler
 from cqs.errors import ServiceUnavailable, StoreUnavailable
-from cqs.intent import Found, Intent, IntentLog, Write
+from cqs.events import Found, Write
+from cqs.intent import Intent, IntentLog
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.damage import Damaged

@@ -26,7 +26,8 @@ from msgspec.structs import replace
 
 from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
-from cqs.intent import Found, Intent, IntentLog, Write
+from cqs.events import Found, Write
+from cqs.intent import Intent, IntentLog
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
 from cqs.store.interface import LATE_MS_MAX, Store, Unreadable

@@ -21,9 +21,9 @@ from msgspec.structs import replace
 from cqs import ids
 from cqs.cache.interface import Received
 from cqs.clock import Clock
-from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName
+from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName, Found, Write
 from cqs.faults import Fault, encode_faults
-from cqs.intent import Found, Intent, Write
+from cqs.intent import Intent
 from cqs.journal.buffer import Buffer
 from cqs.journal.consumers import ConsumerCounter
 from cqs.journal.files import node_name

@@ -12,8 +12,8 @@ from typing import Any
 
 from cqs.cache.interface import Received
 from cqs.digests import raw_of_body
-from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX
-from cqs.intent import Intent, Write
+from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, Write
+from cqs.intent import Intent
 from cqs.journal.records import Place, PlainIntent
 from cqs.message import Attribute, Message
 from cqs.pool import Pool

@@ -23,7 +23,7 @@ import msgspec
 from cqs import ids
 from cqs.coherence.deletion import delete_from_store
 from cqs.errors import OutcomeUnknown
-from cqs.intent import Write
+from cqs.events import Write
 from cqs.queue import Queue
 from cqs.service import import_messages
 from cqs.service.engine import Engine

@@ -21,8 +21,8 @@ import msgspec
 
 from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
+from cqs.events import Write
 from cqs.features import list_used
-from cqs.intent import Write
 from cqs.queue import Queue
 from cqs.service import delivery_update, pause_update
 from cqs.service.datacenters.change_log import write_logged

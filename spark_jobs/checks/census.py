@@ -25,7 +25,7 @@ from pyspark.sql import DataFrame
 
 from cqs import ids
 from cqs.census import MINUTE_MS, Census, decode_census
-from cqs.events import ABSENT, EventName
+from cqs.events import EventName, Found
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
 from spark_jobs.checks.history import find_stored_ms, parse_address_ms
 from spark_jobs.common.staging import is_small, partition_by
@@ -117,7 +117,7 @@ class Censuses:
         if not (self._records and own and ids.parse(own[0].address)) or any(_is_consumed(step, own) for step in own):
             return []
         place, stored_ms = min(own, key=lambda step: step.event == EventName.DEDUPLICATED), find_stored_ms(own)
-        if stored_ms is None and any(step.outcome == ABSENT for step in own):
+        if stored_ms is None and any(step.outcome == Found.ABSENT for step in own):
             return []
         address, shard = place.address, (place.uid, place.generation, place.shard)
         known = next((step for step in own if step.event == COUNTED), Step(md5="none"))

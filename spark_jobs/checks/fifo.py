@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from cqs.events import EventName, Intent
+from cqs.events import EventName, Write
 from cqs.faults import CRASH, Redelivery
 from cqs.statement import Status
 from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Evidence, Judgement
@@ -173,7 +173,7 @@ def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
             continue
         if step.intent:
             time_ms = step.begun_ms
-        if event in (EventName.MOVED, EventName.EXPIRED) or step.intent in (Intent.MOVE, Intent.EXPIRE):
+        if event in (EventName.MOVED, EventName.EXPIRED) or step.intent in (Write.MOVE, Write.EXPIRE):
             hidden = [hold.hidden_until_ms for hold in history.holds if hold.time_ms <= time_ms]
             time_ms = min(time_ms, max(time_ms - LOGGED_LATE_MS, (sent_ms or 0) + 1, *hidden[-1:]))
         if event in _FINISHES:

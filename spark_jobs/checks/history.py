@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from cqs.events import EventName, Intent
+from cqs.events import EventName, Found, Write
 from cqs.statement import WINDOW_MS, Status
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
@@ -147,7 +147,7 @@ def parse_address_ms(address: str) -> int:
 
 def is_sighting(step: Step) -> bool:
     """Returns whether the step shows that its message existed at that time."""
-    return step.event in RECEIVES or step.event == COUNTED or step.outcome == STORED
+    return step.event in RECEIVES or step.event == COUNTED or step.outcome == Found.STORED
 
 
 def find_stored_ms(steps: Sequence[Step]) -> int | None:
@@ -174,8 +174,8 @@ class History:
         self.repeats = {step for one, step in pairwise(self.receives) if one.receive_number == step.receive_number}
         self.deliveries = [step for step in self.receives if step not in self.repeats]
         self.doubts = self.select(EventName.DOUBTFUL)
-        self.adds = [step for step in self.doubts if step.intent == Intent.ADD]
-        self.intents = [step for step in self.doubts if step.intent != Intent.ADD]
+        self.adds = [step for step in self.doubts if step.intent == Write.ADD]
+        self.intents = [step for step in self.doubts if step.intent != Write.ADD]
         """The writes without an ordinary event that were to add the message, and those that may have been to end it."""
         self.sightings = list(filter(is_sighting, self.steps))
         self.handovers = self.select(SOURCE_GONE) if self.adds and not self.select(SOURCE_ENDED) else []

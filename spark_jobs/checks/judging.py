@@ -22,6 +22,7 @@ from spark_jobs.checks.evidence import CLOCKS, Doubt, Evidence
 from spark_jobs.checks.fifo import check_timeline, select_timeline
 from spark_jobs.checks.history import MESSAGES
 from spark_jobs.checks.messages import add_steps, judge_batches
+from spark_jobs.checks.moves import link_moves
 from spark_jobs.checks.queues import BEHIND, gather_facts, merge_queue_steps, summarize_queues
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import collect_all, local_frame, materialize, to_spark, union_all
@@ -78,7 +79,8 @@ def judge_steps(
     features = {name for row in rows["queues"] for name, value in row.items() if value}
     needed = [name for name in Step._fields if name not in _NEEDED_WITH or _NEEDED_WITH[name] in features]
     schema = add_steps(needed) if keeps_steps else MESSAGES
-    in_order = sort_steps(steps, needed, has_census="has_census" in features)
+    linked = link_moves(steps) if "has_unrecorded_moves" in features else steps
+    in_order = sort_steps(linked, needed, has_census="has_census" in features)
 
     def judge(known: Evidence, more: list[Doubt]) -> Judged:
         known = replace(known, doubts=[*known.doubts, *more])

@@ -29,7 +29,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cqs.events import ABSENT, STORED, EventName, Intent
+from cqs.events import EventName, Found, Write
 from cqs.statement import Status
 from cqs.topic import KEPT_ACCOUNT
 from spark_jobs.checks.evidence import ALWAYS_STORED_MS, LOGGED_LATE_MS, WRITE_MS_MAX, Evidence, Judgement
@@ -48,10 +48,10 @@ IN_A_GAP = "its end may be among events that are missing from the journal"
 PURGE_MS_MAX = 60_000
 """A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
 _FATES: dict[str, str] = {
-    Intent.DELETE: "deleted",
-    Intent.POP: "deleted",
-    Intent.MOVE: "moved",
-    Intent.EXPIRE: "expired",
+    Write.DELETE: "deleted",
+    Write.POP: "deleted",
+    Write.MOVE: "moved",
+    Write.EXPIRE: "expired",
 }
 
 
@@ -79,7 +79,7 @@ def decide_fate(history: History, evidence: Evidence) -> None:
     message.is_missing = is_gone and not message.fate
     message.is_passed = message.is_missing and not evidence.has_store
 
-    may_appear = bool(history.adds) and all(step.outcome != ABSENT for step in history.adds)
+    may_appear = bool(history.adds) and all(step.outcome != Found.ABSENT for step in history.adds)
     is_over = bool(message.fate or message.missing_ms) or is_gone or not (message.is_followed or may_appear)
     final_ms = evidence.recorded_ms if message.fate and evidence.settled_ms < NEVER_MS else evidence.settled_ms
     message.is_closed = is_over and max(message.last_ms, message.ended_ms or 0) <= final_ms
@@ -90,7 +90,7 @@ def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
     stored_ms = history.sends[0].at_ms if history.sends else find_stored_ms(history.steps) or history.address_ms
     times = [step.at_ms for step in history.select(MISSING)]
     if history.handovers and not history.sightings:
-        times += [max(step.at_ms, stored_ms) for step in history.adds if step.outcome == ABSENT]
+        times += [max(step.at_ms, stored_ms) for step in history.adds if step.outcome == Found.ABSENT]
     times = [at_ms for at_ms in times if stored_ms <= at_ms <= evidence.recorded_ms]
     queue = history.queue if history.sends else QueueFacts()
     passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
@@ -101,13 +101,12 @@ def _find_end(history: History, evidence: Evidence, *, is_absent: bool) -> tuple
     """Returns what has ended the message by rule 3 or 4 and when, or "" and None."""
     message, queue = history.message, history.queue
     gone_ms = (message.missing_ms or NEVER_MS) + evidence.skew_ms
-    for step in history.ends:  # An expiry, or a job that was cancelled.
-        begun_ms = step.begun_ms or step.at_ms - LOGGED_LATE_MS
-        if begun_ms <= gone_ms or gone_ms > history.address_ms + ALWAYS_STORED_MS:
+    for step in history.ends:  # An expiry, or a job that was cancelled. A slower write also leaves its intent.
+        if step.at_ms - LOGGED_LATE_MS <= gone_ms or gone_ms > history.address_ms + ALWAYS_STORED_MS:
             return step.event, step.at_ms
     for step in reversed(_list_intents(history, evidence)):
-        if step.intent in _FATES and (is_absent or step.outcome == ABSENT):
-            message.is_unanswered |= step.intent == Intent.POP
+        if step.intent in _FATES and (is_absent or step.outcome == Found.ABSENT):
+            message.is_unanswered |= step.intent == Write.POP
             return _FATES[step.intent], step.begun_ms
     for after, at_ms in sorted(queue.purges):
         if message.generation < after and _was_there(history, at_ms, evidence):
@@ -149,7 +148,7 @@ def _list_intents(history: History, evidence: Evidence) -> list[Step]:
         if step.intent:
             same = [one for one in history.intents if one.begun_ms == step.begun_ms]
             write_ms = max(one.begun_ms if one.outcome else one.at_ms for one in same)
-            has_failed = message.is_stored or same[-1].outcome == STORED
+            has_failed = message.is_stored or same[-1].outcome == Found.STORED
             may_count = not has_failed and step.begun_ms <= (message.missing_ms or NEVER_MS) + evidence.skew_ms
         else:
             write_ms, may_count = step.at_ms, step.at_ms + evidence.skew_ms > since_ms
@@ -160,7 +159,9 @@ def _list_intents(history: History, evidence: Evidence) -> list[Step]:
 
 def _outlives(history: History, write_ms: int, evidence: Evidence) -> bool:
     """Returns whether the store held the message when a write of that time could no longer take effect."""
-    reads = (step for step in history.steps if step.event in (COUNTED, EventName.FROM_STORE) or step.outcome == STORED)
+    reads = (
+        step for step in history.steps if step.event in (COUNTED, EventName.FROM_STORE) or step.outcome == Found.STORED
+    )
     return any(step.time_ms > write_ms + WRITE_MS_MAX + evidence.skew_ms for step in reads)
 
 

@@ -13,14 +13,14 @@ from __future__ import annotations
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.events import EventName, Intent
+from cqs.events import EventName, Write
 from spark_jobs.checks.evidence import LOGGED_LATE_MS
 from spark_jobs.checks.loss import PURGE_MS_MAX
 from spark_jobs.common.staging import union_all
 from spark_jobs.journal.tables import ENDS, IS_SOURCE_GONE, SOURCE_ENDED, event_in
 
 _EMPTIES = event_in(EventName.PURGED, EventName.QUEUE_DELETED, EventName.QUEUE_DOUBTFUL)
-_MAY_END = f"{event_in(*ENDS)} OR is_pop OR {event_in(EventName.DOUBTFUL)} AND intent != '{Intent.ADD}'"
+_MAY_END = f"{event_in(*ENDS)} OR is_pop OR {event_in(EventName.DOUBTFUL)} AND intent != '{Write.ADD}'"
 
 
 def link_moves(steps: DataFrame) -> DataFrame:
@@ -30,7 +30,7 @@ def link_moves(steps: DataFrame) -> DataFrame:
     )
     ends = steps.where(f"{_EMPTIES} OR {_MAY_END}").selectExpr(
         f"if({_EMPTIES}, string(uid), address) AS ended",
-        f"if(intent = '{Intent.MOVE}', message_id, '') AS own_copy",
+        f"if(intent = '{Write.MOVE}', message_id, '') AS own_copy",
         f"if(begun_ms > 0, begun_ms, at_ms) - {LOGGED_LATE_MS} AS from_ms",
         f"at_ms + {PURGE_MS_MAX} AS until_ms",
         f"{_EMPTIES} AS is_purge",

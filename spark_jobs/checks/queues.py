@@ -14,7 +14,7 @@ from typing import Any
 
 from pyspark.sql import DataFrame
 
-from cqs.events import ABSENT, EventName
+from cqs.events import EventName, Found
 from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
@@ -107,7 +107,7 @@ def gather_facts(queues: Iterable[dict[str, Any]], steps: Sequence[dict[str, Any
         match step["event"]:
             case EventName.PURGED:
                 queue.purges.append((step["generation"], at_ms))
-            case EventName.QUEUE_DOUBTFUL if step["outcome"] == ABSENT:
+            case EventName.QUEUE_DOUBTFUL if step["outcome"] == Found.ABSENT:
                 queue.purges.append((step["generation"] + 1, at_ms))
             case EventName.QUEUE_DOUBTFUL if (step["uid"], step["begun_ms"]) not in settled:
                 queue.doubts.append((step["generation"], at_ms))

@@ -12,7 +12,7 @@ import msgspec
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from cqs.events import ABSENT, COLUMNS, EventName, Intent, Line
+from cqs.events import COLUMNS, EventName, Found, Line, Write
 from spark_jobs.common.staging import to_spark, union_all
 
 
@@ -111,7 +111,7 @@ def event_in(*names: EventName | str) -> str:
 IS_RECEIVE = event_in(*RECEIVES)
 IS_HIDE = event_in(EventName.HIDDEN)
 BEGINS = event_in(*SENDS)
-IS_SOURCE_GONE = f"intent = '{Intent.MOVE}' AND outcome = '{ABSENT}'"
+IS_SOURCE_GONE = f"intent = '{Write.MOVE}' AND outcome = '{Found.ABSENT}'"
 TIME_MS = (
     f"CASE WHEN {IS_RECEIVE} THEN received_ms "
     f"WHEN {IS_HIDE} THEN greatest(least(at_ms, hidden_until_ms), received_ms) ELSE at_ms END"
@@ -139,7 +139,7 @@ def select_steps(events: DataFrame) -> DataFrame:
         "address": "explode(if(missing != '', split(missing, ' '), array(address)))",
         "event": f"CASE WHEN missing != '' THEN '{MISSING}' WHEN census != '' THEN '{CENSUS}' ELSE event END",
         "message_id": f"""CASE WHEN {event_in(EventName.PUBLISHED)} THEN publish_id || ' to ' || topic
-            WHEN intent = '{Intent.MOVE}' THEN to_address ELSE message_id END""",
+            WHEN intent = '{Write.MOVE}' THEN to_address ELSE message_id END""",
     }
     steps = events.where("uid != 0").selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
     return union_all(steps, arrivals)

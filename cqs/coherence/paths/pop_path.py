@@ -49,7 +49,8 @@ from cqs.coherence.recovery.without_cache import FromStore
 from cqs.coherence.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.event_listener import EventListener
-from cqs.intent import Intent, Write
+from cqs.events import Write
+from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store

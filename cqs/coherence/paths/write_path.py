@@ -35,8 +35,9 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
+from cqs.events import Write
 from cqs.ids import Addresses
-from cqs.intent import Intent, Write
+from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from cqs.coherence.settling import Settler
-from cqs.intent import Found, Intent, Write
+from cqs.events import Found, Write
+from cqs.intent import Intent
 from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.interface import LATE_MS_MAX
 from tests.contract.cassandra.home import OnCassandra

@@ -94,9 +94,7 @@ CASES = {
     "purged later": (LOST, GONE, purge(950)),
     "purged right after": (LOST, GONE, purge(902)),
     "expired later": (LOST, GONE, step("expired", 950)),
-    "expired right after": (LOST, GONE, step("expired", 902, begun_ms=901_000)),
-    "an expiry that is logged late": (ENDED, GONE, step("expired", 950, begun_ms=899_000)),
-    "a purge that is logged late": (ENDED, PASSED, purge(950)._replace(begun_ms=899_000)),
+    "a slow expiry": (ENDED, GONE, step("expired", 950), step("doubtful", 950, intent="expire", begun_ms=899_000)),
     "purged before": (ENDED, purge(800), PASSED),
     "counted after a gap": (LOST, COUNTED, crash(300, 310), census(400, A, B, is_listed=False), GONE),
     "not counted after a gap": (UNDECIDED, COUNTED, crash(300, 310), GONE),
@@ -168,6 +166,12 @@ def test_loss_is_dated_by_the_first_record_that_shows_it():
 
 def test_census_counts_only_once_its_time_is_settled():
     assert judge_at_once([SENT, GONE], Evidence(is_live=True, recorded_ms=899_000))[A]["state"] == OPEN
+
+
+def test_slow_purge_has_ended_what_was_missed_since_it_began():
+    steps = [SENT, PASSED, purge(920), step("queue_doubtful", 920, None, intent="purge", begun_ms=899_000)]
+
+    assert judge_at_once(steps, Evidence())[A]["fate"] == "purged"
 
 
 def test_damaged_list_shows_no_loss():

@@ -9,7 +9,7 @@ import pytest
 import cqs
 from cqs.errors import StoreUnavailable
 from cqs.event_listener import CompositeListener
-from cqs.intent import Write
+from cqs.events import Write
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
 from cqs.testing.listener import RecordingListener

@@ -7,7 +7,8 @@ import pytest
 
 from cqs.coherence import settling
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.intent import Found, Intent, Write
+from cqs.events import Found, Write
+from cqs.intent import Intent
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.service.moves import runner, tasks

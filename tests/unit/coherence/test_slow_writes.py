@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 import pytest
 
 from cqs.coherence.intents import SLOW_MS, Intents
-from cqs.intent import Found, Write
+from cqs.events import Found, Write
 from cqs.store.scans import StoreScans
 from tests.engine import make_bench
 

@@ -17,10 +17,10 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.clock import SystemClock
-from cqs.events import EventName, Line
+from cqs.events import EventName, Found, Line, Write
 from cqs.faults import CRASH, Fault, Redelivery, decode_faults
 from cqs.ids import texts_of
-from cqs.intent import Found, Intent, Write
+from cqs.intent import Intent
 from cqs.journal import spool
 from cqs.journal.files import find_files, finish_leftovers
 from cqs.journal.journal import Journal
