@@ -101,7 +101,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def allows(self, delivery: Redelivery, skew_ms: int = 0) -> bool:
         """Returns whether the guarantees name this fault for such a delivery, on its queue and at its time."""
         if self.kind == CRASH:
-            return self._may_be_released(delivery, WRITE_MS + skew_ms)
+            return self._may_be_unwritten(delivery, WRITE_MS + skew_ms)
         if delivery.at_ms + skew_ms < self.from_ms or not self._concerns(delivery):
             return False
         if self.kind in _OF_HOMES and self._may_be_unreplicated(delivery, skew_ms):
@@ -122,10 +122,10 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         at = bisect_left(self.shards, uid)
         return self.shards[at : at + 1] == (uid,)
 
-    def _may_be_released(self, delivery: Redelivery, margin_ms: int) -> bool:
-        """Returns whether the lease was held at the crash. The server may have shortened it without a record."""
-        is_across = delivery.previous_ms - margin_ms <= self.until_ms and self.from_ms <= delivery.at_ms + margin_ms
-        return is_across and delivery.previous_event in _LEASE_EVENTS
+    def _may_be_unwritten(self, delivery: Redelivery, margin_ms: int) -> bool:
+        """Returns whether the crashed server may not have got to store the lease of a standard receive."""
+        is_recent = _is_within(delivery.previous_ms, [(self.from_ms, self.until_ms)], margin_ms)
+        return is_recent and delivery.previous_event == EventName.RECEIVED and not delivery.is_fifo
 
     def _may_be_unstored(self, delivery: Redelivery, skew_ms: int) -> bool:
         """Returns whether the store may have lacked the lease that this delivery ignored. Only a standard receive from

@@ -11,12 +11,14 @@ a read of the store then settles what became of the write:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 import msgspec
 
 from cqs.events import Found, Write
 from cqs.queue import Queue
+from cqs.receipt import Receipt
 
 
 class Intent(msgspec.Struct, frozen=True, gc=False, eq=False):
@@ -42,6 +44,9 @@ class IntentLog(Protocol):
     def end(self, intents: Sequence[Intent]) -> None:
         """Closes the intents of one `begin`, or one item of `take_orphans`, given as the same object. All that there is
         to say of them has been reported. The end must not survive a kill unless those reports do."""
+
+    def changing_leases(self, queue: Queue, receipts: Sequence[Receipt]) -> AbstractContextManager[None]:
+        """Surrounds changes of visibility and their events. After a kill within, the leases are recorded as ended."""
 
     def record_intent(self, intent: Intent, found: Found) -> None:
         """Writes `doubtful` for each address, or `queue_doubtful` for a purge. `intent` may be part of an open one."""

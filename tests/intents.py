@@ -1,5 +1,7 @@
 """An intent log in memory, which also notices a message that is added or ended without an open intent."""
 
+from contextlib import nullcontext
+
 from cqs.events import Found, Write
 from tests.engine import make_bench
 
@@ -39,6 +41,9 @@ class MemoryLog:
 
     def record_missing(self, queue, addresses):
         self.missing += addresses
+
+    def changing_leases(self, queue, receipts):
+        return nullcontext()
 
     def take_orphans(self):
         orphans, self.orphans = self.orphans, []

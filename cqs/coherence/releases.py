@@ -48,9 +48,10 @@ class Releases:
             self.store.lease_soon(queue, [to_released_lease(one) for one in taken])
 
     async def give_back(self, queue: Queue, taken: Sequence[Received]) -> None:
-        """Makes the messages ready again in the cache, and leaves their stored leases as they are."""
+        """Makes the messages ready again in the cache, and leaves their stored leases as they are. That is
+        reported first, so that no kill leaves their next delivery looking early."""
+        self.listener.given_back(queue, taken)
         with contextlib.suppress(CacheUnavailable):
             self.waiters.wake(
                 queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]), queue.shard
             )
-        self.listener.given_back(queue, taken)

@@ -10,7 +10,8 @@ copy that it made, or by its own id if it made none.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import compress
 from typing import Any
 from zlib import crc32
@@ -29,7 +30,7 @@ from cqs.journal.consumers import ConsumerCounter
 from cqs.journal.files import node_name
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
-from cqs.journal.records import BEGIN, END, LINES_MAX, PlainIntent, split, to_doubtful
+from cqs.journal.records import BEGIN, END, HIDE, LINES_MAX, PlainIntent, split, to_doubtful
 from cqs.journal.values import (
     flatten_intent,
     flatten_moves,
@@ -130,6 +131,18 @@ class Journal:
     def end(self, intents: Sequence[Intent]) -> None:
         if opened := self._open.pop(id(intents), None):
             self.buffer.put((END, 0, None, opened[0], ()))
+
+    @contextmanager
+    def changing_leases(self, queue: Queue, receipts: Sequence[Receipt]) -> Iterator[None]:
+        now_ms, chosen = self._now_ms(), [one for one in receipts if self._is_chosen(one.address)]
+        values = [value for one in chosen for value in (one.address, one.receive_number, one.received_ms, now_ms)]
+        intent: PlainIntent = HIDE, to_place(queue), values, now_ms, None, [], []
+        is_open = self.buffer.put((BEGIN, 0, None, id(intent), [intent]))
+        try:
+            yield
+        finally:
+            if is_open:
+                self.buffer.put((END, 0, None, id(intent), ()))
 
     def record_intent(self, intent: Intent, found: Found) -> None:
         if intent.write is Write.ADD:

@@ -177,7 +177,8 @@ class Recorder:
             calls.append((EventName.ALIVE.value, at_ms, records.NOWHERE, "", [{"faults": encode_faults([crash])}]))
         if calls:
             self._write(calls)
-        left = {f"{state.incarnation}.{index}": intents for index, intents in enumerate(state.intents.values())}
+        unsettled = [intents for intents in state.intents.values() if any(one[0] != records.HIDE for one in intents)]
+        left = {f"{state.incarnation}.{index}": intents for index, intents in enumerate(unsettled)}
         orphans.leave(self._rules.folder, state.incarnation, left)
         if spool.is_incomplete or state.unreported:
             self._writer.abandon()

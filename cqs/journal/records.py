@@ -33,6 +33,8 @@ NOWHERE: Place = "", "", 0, 0, False, False, False, 0
 Record = tuple[str, int, Any, Any, list[Any] | tuple[Any, ...]]
 PlainIntent = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
 """The fields of a `cqs.intent.Intent`."""
+HIDE = "hide"
+"""The write of an intent to change leases. In place of addresses, it has the values of their `hidden` events."""
 Orphans = dict[str, list[PlainIntent]]
 """The intents that dead servers left open, by a key for each write."""
 
@@ -107,6 +109,9 @@ def to_doubtful(intent: PlainIntent, outcome: str, at_ms: int) -> Iterator[Recor
     shared = {"intent": write, "begun_ms": begun_ms, "outcome": outcome}
     if write == "purge":
         yield EventName.QUEUE_DOUBTFUL.value, at_ms, place, "", [shared]
+        return
+    if write == HIDE:
+        yield from split((EventName.HIDDEN.value, at_ms, place, "", addresses))
         return
     if target:
         where = dict(zip(PLACE, target, strict=True))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import NamedTuple
 
@@ -66,7 +66,7 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
     errors: list[SqsError | None] = []
     done: list[tuple[Receipt, int]] = []
     try:
-        with reporting_changes(engine, queue, done):
+        with reporting_changes(engine, queue, [one.receipt for one in changes if one.receipt], done):
             for one in changes:
                 try:
                     receipt = await _hide(engine, queue, one, now_ms)
@@ -83,19 +83,22 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
 
 
 @contextmanager
-def reporting_changes(engine: Engine, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> Iterator[None]:
-    """Reports changed leases to the event listener after the block has stored them. `changes` has each receipt with its
-    lease's new end in ms, and may be filled within the block. If they can't be stored, their messages may return at any
-    time, and the listener is told that."""
+def reporting_changes(
+    engine: Engine, queue: Queue, asked: Sequence[Receipt], changes: Sequence[tuple[Receipt, int]]
+) -> Iterator[None]:
+    """Reports changed leases to the event listener after the block has stored them. The block may change those that are
+    `asked` for, and adds each that it did to `changes`, with its new end in ms. If they can't be stored, or this
+    process is killed, their messages may return at any time, and the journal says that."""
     now_ms = engine.clock.now_ms()
-    try:
-        yield
-    except (StoreUnavailable, OutcomeUnknown, asyncio.CancelledError):
-        for receipt, _ in changes:
-            engine.listener.hidden(queue, receipt, now_ms)
-        raise
-    for receipt, until_ms in changes:
-        engine.listener.hidden(queue, receipt, until_ms)
+    with engine.intent_log.changing_leases(queue, asked) if engine.intent_log else nullcontext():
+        try:
+            yield
+        except (StoreUnavailable, OutcomeUnknown, asyncio.CancelledError):
+            for receipt, _ in changes:
+                engine.listener.hidden(queue, receipt, now_ms)
+            raise
+        for receipt, until_ms in changes:
+            engine.listener.hidden(queue, receipt, until_ms)
 
 
 async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt:

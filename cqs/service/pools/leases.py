@@ -91,9 +91,10 @@ async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
 async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
     lease_path, now_ms = engine.coherence.lease_path, engine.clock.now_ms()
     hides = [partial(lease_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
-    outcomes = await run_concurrently(hides, _AT_ONCE)
-    done = [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
-    with reporting_changes(engine, queue, done):
+    done: list[tuple[Receipt, int]] = []
+    with reporting_changes(engine, queue, [one.receipt for one in changes], done):
+        outcomes = await run_concurrently(hides, _AT_ONCE)
+        done += [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
         await lease_path.store_leases(queue, done)
     return list(map(_to_result, outcomes))
 
@@ -112,7 +113,7 @@ async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> l
         if outcome is Outcome.DONE:
             until_ms = engine.clock.now_ms() + one.for_ms
             done = [(one.receipt, until_ms)]
-            with reporting_changes(engine, queue, done):
+            with reporting_changes(engine, queue, [one.receipt], done):
                 outcome = await engine.coherence.pools.requeue(queue, one.ticket, until_ms, one.is_counted)
                 if outcome is not Outcome.DONE:
                     done.clear()

@@ -30,7 +30,9 @@ from cqs.journal.recorder import Recorder
 from cqs.journal.recovery import Watcher, delete_stale_spools, recover
 from cqs.message import Message
 from cqs.receipt import Receipt
+from cqs.service import visibility
 from cqs.testing.clock import ManualClock
+from tests.engine import make_bench
 from tests.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 from tests.unit.journal.test_journal import receive_of
@@ -332,13 +334,38 @@ def test_shared_memory_that_is_nearly_full_is_left_to_others(folder: Path, monke
 @pytest.mark.parametrize(
     ("previous", "previous_s", "at_s", "is_allowed"),
     [
-        ("received", 90, 110, True),
+        ("received", 99, 110, True),
+        ("received", 90, 110, False),
         ("received", 80, 90, False),
         ("received", 110, 120, False),
-        ("deleted", 90, 110, False),
+        ("deleted", 99, 110, False),
     ],
 )
-def test_a_crash_explains_only_the_end_of_a_lease_that_was_held(previous, previous_s, at_s, is_allowed) -> None:
+def test_a_crash_explains_only_a_standard_lease_that_may_not_be_stored(previous, previous_s, at_s, is_allowed) -> None:
     crash = Fault(kind=CRASH, from_ms=100_000, until_ms=100_000, shards=None)
 
     assert crash.allows(Redelivery(7, 0, False, at_s * 1_000, previous_s * 1_000, previous)) is is_allowed
+    assert not crash.allows(Redelivery(7, 0, True, at_s * 1_000, previous_s * 1_000, previous))
+
+
+async def test_a_kill_during_a_change_of_visibility_ends_that_lease_alone(folder: Path, monkeypatch) -> None:
+    server = Server(folder)
+    bench = await make_bench(clock=server.clock, intent_log=server.journal)
+    queue = await bench.create("orders")
+    await bench.send(queue, "a", "b")
+    finished, cut_short = await bench.receive(queue)
+    await visibility.change(bench.engine, queue, finished.handle, 60_000)
+
+    async def die(*_):
+        server.journal.buffer.spool = None
+        server.die()
+
+    monkeypatch.setattr(bench.engine.coherence.lease_path, "store_leases", die)
+    await visibility.change(bench.engine, queue, cut_short.handle, 0)
+
+    successor = JournalBench(folder).journal
+    assert successor.take_orphans() == []
+    successor.finish()
+    [line] = read(folder, "hidden")
+    assert (line.address, line.hidden_until_ms) == (cut_short.message.message_id, server.clock.now_ms())
+    assert line.receive_number == cut_short.received.receive_number
