@@ -32,7 +32,15 @@ import msgspec
 
 from cqs.faults import Fault, merge_faults
 from cqs.runs import Run, decode_runs, encode_runs
-from spark_jobs.checks.evidence import CLOCKS, LOGGED_LATE_MS, MISSING_NODE, Doubt, Evidence, list_doubts
+from spark_jobs.checks.evidence import (
+    ALWAYS_STORED_MS,
+    CLOCKS,
+    LOGGED_LATE_MS,
+    MISSING_NODE,
+    Doubt,
+    Evidence,
+    list_doubts,
+)
 from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.integrity import (
     NEVER_MS,
@@ -143,6 +151,7 @@ class Coverage:
         return Evidence(
             began_ms=self.began_ms,
             forgotten_ms=self.forgotten_ms,
+            dropped_ms=self.latest_ms - ALWAYS_STORED_MS if self.census.marks else 0,
             settled_ms=self.settled_ms,
             recorded_ms=self.recorded_ms,
             counted_ms=self.census.find_counted_ms(self.recorded_ms),

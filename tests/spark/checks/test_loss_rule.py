@@ -15,6 +15,8 @@ from spark_jobs.checks.evidence import Doubt, Evidence
 from spark_jobs.checks.fifo import TIMELINE_ORDER, _check_group
 from spark_jobs.checks.messages import add_steps, judge_batches
 from spark_jobs.checks.queues import gather_facts
+from spark_jobs.journal.census_progress import CensusProgress
+from spark_jobs.journal.coverage import Coverage, Delays
 from spark_jobs.journal.tables import Step, to_arrow
 
 A, B = ids.first_at(100_000), ids.first_at(100_001)
@@ -172,6 +174,14 @@ def test_slow_purge_has_ended_what_was_missed_since_it_began():
     steps = [SENT, PASSED, purge(920), step("queue_doubtful", 920, None, intent="purge", begun_ms=899_000)]
 
     assert judge_at_once(steps, Evidence())[A]["fate"] == "purged"
+
+
+def test_stream_leaves_undecided_what_the_store_may_have_dropped_for_its_age_as_a_batch_does():
+    old_s = 15 * 86_400
+    coverage = Coverage(latest_ms=old_s * 1_000, settled_ms=old_s * 1_000, census=CensusProgress(marks=((1, 1),)))
+    rows = judge_at_once([SENT, step("sent", 101, B), GONE, census(old_s)], coverage.to_evidence(Delays(0)))
+
+    assert (rows[A]["state"], rows[B]["state"]) == (LOST, UNDECIDED)
 
 
 def test_damaged_list_shows_no_loss():
