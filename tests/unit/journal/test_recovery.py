@@ -362,6 +362,7 @@ async def test_a_kill_during_a_change_of_visibility_ends_that_lease_alone(folder
 
     monkeypatch.setattr(bench.engine.coherence.lease_path, "store_leases", die)
     await visibility.change(bench.engine, queue, cut_short.handle, 0)
+    recover(folder, server.clock)
 
     successor = JournalBench(folder).journal
     assert successor.take_orphans() == []
