@@ -98,6 +98,7 @@ class _Scenario:
         chosen = {address: name for name, addresses in by_queue.items() for address in addresses}
         assert self.servers.remove([ids.parse(address) for address in chosen]) == len(chosen), chosen
         self.ledger.removed |= chosen
+        self.ledger.removed_ms |= dict.fromkeys(chosen, time.time() * 1_000)
 
     def export(self, queue: str) -> list[str]:
         """Returns the addresses that the store has of a queue."""

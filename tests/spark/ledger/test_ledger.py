@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from pyarrow import parquet
 
-from cqs.statement import Statement
+from cqs.statement import Counts, Statement
 from spark_jobs.audit import Rules, audit
 from spark_jobs.stores.options import add_store_arguments, read_store
 from tests.needs import needs
@@ -77,30 +77,47 @@ def check_answer(output: Path, statement: Statement, ledger: Ledger) -> None:
     assert ledger.acknowledged - ended - ledger.stored - ledger.removed.keys() == set()
 
 
-@pytest.mark.parametrize("has_store", [False, True], ids=["journal", "store"])
-def test_batch_names_exactly_the_removed_messages(spark, run, ledger, tmp_path, has_store):
-    stored = spark.read.parquet(str(run / "stored")) if has_store else None
-
-    found = audit(spark, list(map(str, run.glob("*/journal"))), str(tmp_path), Rules(), stored)
-
-    check_answer(tmp_path, found.statement, ledger)
+def audit_once(spark, run: Path, output: Path, stored=None) -> Statement:
+    found = audit(spark, list(map(str, run.glob("*/journal"))), str(output), Rules(), stored)
     assert (found.verdict.state, list(found.integrity.gaps)) == ("violated", [])
+    return found.statement
 
 
-def test_stream_names_exactly_the_removed_messages_and_takes_none_back(spark, run, ledger, tmp_path, monkeypatch):
+def to_counts(statement: Statement) -> Counts:
+    return msgspec.convert(msgspec.to_builtins(statement), Counts)
+
+
+@pytest.fixture(scope="module")
+def batch(spark, run) -> Statement:
+    return audit_once(spark, run, run / "batch")
+
+
+def test_batch_names_them_by_the_journal_alone(run, ledger, batch):
+    check_answer(run / "batch", batch, ledger)
+
+
+def test_batch_names_them_with_the_store(spark, run, ledger, tmp_path):
+    check_answer(tmp_path, audit_once(spark, run, tmp_path, spark.read.parquet(str(run / "stored"))), ledger)
+
+
+def test_stream_names_each_before_it_accounts_for_that_time(spark, run, ledger, batch, tmp_path, monkeypatch):
     """The stream gets the files in the order in which they were closed, and goes by the time of the latest."""
     files = sorted(run.glob("*/journal/*.gz"), key=os.path.getmtime)
     journal, output, named = tmp_path / "journal", tmp_path / "output", {}
     journal.mkdir()
     monkeypatch.setattr("spark_jobs.stream.runner.time", lambda: max(map(os.path.getmtime, journal.iterdir())))
 
-    for batch in range(BATCHES):
-        for path in files[len(files) * batch // BATCHES : len(files) * (batch + 1) // BATCHES]:
+    for part in range(BATCHES):
+        for path in files[len(files) * part // BATCHES : len(files) * (part + 1) // BATCHES]:
             shutil.copy2(path, journal)
         figures = streams.run(spark, journal, output=output, delay_ms=30_000)
         before, named = named, read_losses(output, ledger)
-        assert before.keys() <= named.keys()
+        statement = msgspec.convert(figures["statement"], Statement)
+        due = {address for address, at_ms in ledger.removed_ms.items() if at_ms < statement.until_ms}
+        assert (due | before.keys()) - named.keys() == set()
 
-    check_answer(output, msgspec.convert(figures["statement"], Statement), ledger)
+    check_answer(output, statement, ledger)
+    assert due == ledger.removed.keys()
+    assert to_counts(statement) == to_counts(batch)
     assert figures["verdict"]["state"] == "violated"
     assert len(figures["lost"]) == len(ledger.removed)

@@ -33,7 +33,8 @@ class Ledger(msgspec.Struct):
     deleted: set[str] = set()
     """Both are message ids. The other fields have addresses, which differ from the ids after a move."""
     removed: dict[str, str] = {}
-    """The queue of each message whose row was removed."""
+    removed_ms: dict[str, float] = {}
+    """The queue of each message whose row was removed, and a time just after that."""
     stored: set[str] = set()
     """What the queues hold in the end."""
 
