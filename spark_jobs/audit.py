@@ -195,13 +195,15 @@ def _judge(
         steps = union_all(steps, stored.selectExpr("address", "uid", "md5", f"'{STORED}' AS event"))
 
     def infer_nodes(judged: Judged) -> list[Doubt]:
-        found = judged.select_findings().where(f"NOT {kind_in(Kind.DUPLICATE)}")
+        stop_ms = find_last_stop_ms(journal.summaries)
+        is_later = f"found_ms >= {stop_ms - rules.skew_ms}"
+        found = judged.select_findings().where(f"{is_later} AND NOT {kind_in(Kind.DUPLICATE)}")
         if rules.has_all_nodes or journal.integrity.knows_servers or found.isEmpty():
             return []
         signs.update(
             count_signs(_select_sent(judged.messages, rules.window), judged.queues, journal.events, rules.window)
         )
-        from_ms = find_last_stop_ms(journal.summaries) + LOGGED_LATE_MS  # A doubt reaches back that far.
+        from_ms = stop_ms + LOGGED_LATE_MS  # A doubt reaches back that far.
         return [Doubt("node", MISSING_NODE, from_ms, NEVER_MS)] * any(signs.values())
 
     return judge_steps(steps, evidence, stage, infer_nodes), signs or None
