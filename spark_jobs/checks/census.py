@@ -28,7 +28,7 @@ from cqs.census import MINUTE_MS, Census, decode_census
 from cqs.events import EventName, Found
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
 from spark_jobs.checks.history import find_stored_ms, parse_address_ms
-from spark_jobs.common.staging import is_small, partition_by
+from spark_jobs.common.staging import is_small, partition_by, union_all
 from spark_jobs.journal.integrity import NEVER_MS
 from spark_jobs.journal.tables import CENSUS, COUNTED, MISSING, SOURCE_ENDED, STORED, Step, event_in, sent_at_ms
 
@@ -42,17 +42,22 @@ _Shard = tuple[int, int, int]
 def sort_steps(steps: DataFrame, fields: Sequence[str], *, has_census: bool) -> DataFrame:
     """Returns these fields of the messages' steps, partitioned and sorted by address, with the censuses among them. The
     seconds are dealt out to buckets in turn, and a census goes to each bucket that has a second of its range."""
+    own = steps.where("address != ''").select(*fields)
     if not has_census:
-        return partition_by(steps.where("address != ''").select(*fields), "address").sortWithinPartitions("address")
-    start, end = (f"if({IS_CENSUS}, get_json_object(census, '$.{name}'), address)" for name in ("start", "end"))
-    others = [name for name in (*fields, "census") if name != "address"]
-    rows = steps.where(f"address != '' OR {IS_CENSUS}").selectExpr(f"{start} AS address", *others)
-    if is_small(rows):
+        return partition_by(own, "address").sortWithinPartitions("address")
+    start, end = (f"get_json_object(census, '$.{name}')" for name in ("start", "end"))
+    if is_small(steps):
+        others = [name for name in (*fields, "census") if name != "address"]
+        rows = steps.where(f"address != '' OR {IS_CENSUS}")
+        rows = rows.selectExpr(f"if({IS_CENSUS}, {start}, address) AS address", *others)
         return rows.coalesce(1).sortWithinPartitions("address")
-    count = max(_BUCKETS_MIN, 2 * int(rows.sparkSession.conf.get("spark.sql.shuffle.partitions") or 0))
-    first, last = (f"coalesce({sent_at_ms(address)} DIV 1000, 0)" for address in ("address", end))
-    seconds = f"sequence({first}, greatest({first}, least({last}, {first} + {count - 1})))"
-    dealt = rows.selectExpr("*", f"explode({seconds}) AS second")
+    count = max(_BUCKETS_MIN, 2 * int(steps.sparkSession.conf.get("spark.sql.shuffle.partitions") or 0))
+    second, first, last = (f"coalesce({sent_at_ms(address)} DIV 1000, 0)" for address in ("address", start, end))
+    censuses = steps.where(IS_CENSUS).selectExpr(
+        *("event", "at_ms", "uid", "generation", "shard", "census", f"{start} AS address"),
+        f"explode(sequence({first}, greatest({first}, least({last}, {first} + {count - 1})))) AS second",
+    )
+    dealt = union_all(own.selectExpr("*", f"{second} AS second"), censuses)
     return dealt.repartition(dealt["second"] % count).drop("second").sortWithinPartitions("address")
 
 

@@ -133,16 +133,25 @@ def select_steps(events: DataFrame) -> DataFrame:
         **dict.fromkeys(("is_pool", "is_single_delivery"), "false"),
         "receive_number": "0L",
     }
-    moved = events.where(f"{event_in(EventName.MOVED)} OR {IS_SOURCE_GONE}")
+    moved = events.where(event_in(EventName.MOVED, EventName.DOUBTFUL))
+    moved = moved.where(f"{event_in(EventName.MOVED)} OR {IS_SOURCE_GONE}")
     arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in Step._fields])
     own = {
-        "address": "explode(if(missing != '', split(missing, ' '), array(address)))",
-        "event": f"CASE WHEN missing != '' THEN '{MISSING}' WHEN census != '' THEN '{CENSUS}' ELSE event END",
         "message_id": f"""CASE WHEN {event_in(EventName.PUBLISHED)} THEN publish_id || ' to ' || topic
             WHEN intent = '{Write.MOVE}' THEN to_address ELSE message_id END""",
     }
-    steps = events.where("uid != 0").selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
-    return union_all(steps, arrivals)
+    others = events.where("uid != 0 AND missing = '' AND census = ''")
+    steps = others.selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
+    return union_all(steps, arrivals, _select_records(events))
+
+
+def _select_records(events: DataFrame) -> DataFrame:
+    """Selects the steps MISSING and CENSUS. They have a branch of their own, since `explode` on every event is slow."""
+    return events.where(f"{event_in(EventName.ALIVE)} AND (missing != '' OR census != '')").selectExpr(
+        *(*QUEUE, "generation", "shard", "at_ms", "census"),
+        "explode(split(missing, ' ')) AS address",
+        f"if(missing != '', '{MISSING}', '{CENSUS}') AS event",
+    )
 
 
 def sent_at_ms(address: str = "address") -> str:
