@@ -1,7 +1,7 @@
 """Signs that a journal is missing: that of a node whose directory was not given, or of a time before the journal began.
 Whatever such a journal could explain is not a violation (`spark_jobs.checks.verdict`).
 
-    unsent       a message has events, but no send
+    unsent       a message has events, but no send, and neither an intent nor a gap stands for that
     unreceived   a message was deleted without a receive, although its receipt handle came from one. Not in a pool,
                  where a cancel or the purge of a zone needs none
     untaken      receive numbers of a shard are missing: the cache assigns them consecutively, whichever node asks
@@ -25,7 +25,7 @@ from spark_jobs.journal.tables import event_in
 RESTART = 1 << 20
 """The least jump of a receive counter that starts over. It then begins above every number that it assigned before: at
 2,000,000 for each second since 2020."""
-IS_UNSENT = "is_heard AND NOT is_known"
+IS_UNSENT = "is_heard AND NOT is_followed"
 IS_UNRECEIVED = "is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_pool AND NOT is_unanswered"
 """The SQL conditions that a message shows the sign "unsent" or "unreceived"."""
 
