@@ -380,6 +380,7 @@ class Coherence:
             originals=self.originals,
         )
         self.lease_path = LeasePath(
+            intents=self.intents,
             faults=self.faults,
             clock=clock,
             store=store,

@@ -11,6 +11,7 @@ Without a journal nothing is opened, and every method returns at once.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 
 from cqs.clock import Clock
 from cqs.coherence.settling import Settler
@@ -19,6 +20,7 @@ from cqs.events import Found, Write
 from cqs.intent import Intent, IntentLog
 from cqs.message import Message
 from cqs.queue import Queue
+from cqs.receipt import Receipt
 from cqs.store.damage import Damaged
 from cqs.store.interface import Move, Store, TargetGone
 from cqs.store.scans import StoreScans
@@ -56,6 +58,10 @@ class Intents:
         copies = Intent(Write.ADD, target, new, now_ms, message_ids=[one.message.message_id for one in moves])
         self._log.begin(opened := [Intent(Write.MOVE, source, old, now_ms, target, new), copies])
         return opened
+
+    def changing_leases(self, queue: Queue, receipts: Sequence[Receipt]) -> AbstractContextManager[None]:
+        """Surrounds changes of visibility and their events."""
+        return nullcontext() if self._log is None else self._log.changing_leases(queue, receipts)
 
     def end(self, opened: Sequence[Intent]) -> None:
         """Closes intents whose events have been reported. A slow write that ends messages leaves its intents in the

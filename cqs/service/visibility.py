@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
 
@@ -90,7 +90,7 @@ def reporting_changes(
     `asked` for, and adds each that it did to `changes`, with its new end in ms. If they can't be stored, or this
     process is killed, their messages may return at any time, and the journal says that."""
     now_ms = engine.clock.now_ms()
-    with engine.intent_log.changing_leases(queue, asked) if engine.intent_log else nullcontext():
+    with engine.coherence.lease_path.changing(queue, asked):
         try:
             yield
         except (StoreUnavailable, OutcomeUnknown, asyncio.CancelledError):

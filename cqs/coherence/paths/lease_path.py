@@ -16,6 +16,7 @@ store would otherwise take a shortened lease for an extension that the cache has
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 
@@ -25,6 +26,7 @@ from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_changed_lease
 from cqs.coherence.fault_recorder import FaultRecorder
+from cqs.coherence.intents import Intents
 from cqs.coherence.loading.epochs import UNKNOWN, Epochs
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
@@ -68,6 +70,11 @@ class LeasePath:
     deadlines: Deadlines
     updates: CacheUpdates
     faults: FaultRecorder
+    intents: Intents
+
+    def changing(self, queue: Queue, receipts: Sequence[Receipt]) -> AbstractContextManager[None]:
+        """Surrounds changes of these leases and their events with an intent. Never raises."""
+        return self.intents.changing_leases(queue, receipts)
 
     async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a
