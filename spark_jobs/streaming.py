@@ -42,7 +42,7 @@ from spark_jobs.stream.exporter import serve_figures
 from spark_jobs.stream.figures import FIGURES, METRICS
 from spark_jobs.stream.migration import CHECKPOINT, OFFSETS
 from spark_jobs.stream.runner import KEEP_MS, Options, Stream
-from spark_jobs.stream.tables import TABLES
+from spark_jobs.stream.tables import TABLES, create_tables
 
 _STATE = ("states", "backlog", CHECKPOINT, OFFSETS, INCOMING, METRICS)
 
@@ -90,6 +90,8 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
         return report_failure(str(error))
     except SPARK_FAILURES as error:
         return report_failure(describe_failure(error, options.memory))
+    except OSError as error:
+        return report_failure(f"A file can't be used ({error}): remove the cause, then run the same command.")
 
 
 def say_verdict(path: str) -> int:
@@ -130,6 +132,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _follow(spark: SparkSession, options: argparse.Namespace) -> None:
+    create_tables(options.output)  # The next call may wait long.
     is_uploaded = reads_archive(options.folders, is_once=options.once)
     usual_ms = ARCHIVE_DELAY_MS if is_uploaded else DELAY_MS
     delays = Delays(usual_ms if options.delay_ms is None else options.delay_ms, options.clock_skew_ms)

@@ -17,11 +17,11 @@ from spark_jobs.checks.evidence import Doubt
 from spark_jobs.checks.figures import add_up
 from spark_jobs.checks.findings import FINDINGS, LOSSES, kind_in
 from spark_jobs.common.staging import aggregate, timestamp_of, union_all
-from spark_jobs.journal.tables import QUEUE
+from spark_jobs.journal.tables import QUEUE, to_arrow
 
 COUNTS = Counts.__struct_fields__
 WINDOW = [*QUEUE, "window_ms"]
-WINDOWS = ", ".join(["account string, queue string", *(f"{name} long" for name in ("uid", "window_ms", *COUNTS))])
+WINDOWS = to_arrow({"account": str, "queue": str} | dict.fromkeys(("uid", "window_ms", *COUNTS), int))
 IS_NOTABLE = f"status NOT IN ('{Status.OPEN}', '{Status.ALLOWED}')"
 """The SQL condition that a finding is a violation, may be one, or is explained by a fault."""
 EXAMPLES_A_STATUS = 250
@@ -50,22 +50,25 @@ class Period:
         return "proven" if self.is_final or from_ms + length_ms <= self.until_ms else "pending"
 
 
-def count_windows(messages: DataFrame, found: DataFrame) -> DataFrame:
-    """Returns the counts of each queue and window, as WINDOWS. A message is lost or undecided at most once."""
+def count_windows(messages: DataFrame, found: DataFrame | None, by: Sequence[str] = WINDOW) -> DataFrame:
+    """Returns the counts of each queue and window, as WINDOWS. A message is lost or undecided at most once. Without
+    `found`, the counts of findings are left out."""
     is_wrong, is_loss = f"status = '{Status.VIOLATION}'", kind_in(*LOSSES)
     states = [f"int(state = '{name}') AS {name}" for name in ("ended", "open")]
     own = messages.selectExpr(
-        *WINDOW, "int(coalesce(is_followed, is_known)) AS sent", *states, "greatest(deliveries - 1, 0) AS duplicates"
+        *by, "int(coalesce(is_followed, is_known)) AS sent", *states, "greatest(deliveries - 1, 0) AS duplicates"
     )
+    if found is None:
+        return aggregate(own, by, *add_up(("sent", "ended", "open", "duplicates")))
     noted = aggregate(
         found.where(IS_NOTABLE),
-        [*WINDOW, "address"],
+        [*by, "address"],
         f"int(max({is_wrong} AND {is_loss})) AS lost",
         f"int(max(status = '{Status.UNDECIDED}')) AS undecided",
         f"count_if(status = '{Status.EXPLAINED}') AS explained",
         f"count_if({is_wrong} AND NOT {is_loss}) AS violations",
     )
-    return add_windows(own, noted)
+    return add_windows(own, noted, by=by)
 
 
 def add_windows(*parts: DataFrame, by: Sequence[str] = WINDOW) -> DataFrame:

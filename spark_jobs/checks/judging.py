@@ -1,10 +1,13 @@
-"""The Spark job that judges each message by its steps, which are its events from the journal, grouped by its address
-(its id). The batch audit runs the job on a whole journal. The streaming audit runs it on the new steps and on those of
-messages that are still open.
+"""Runs the audit's rules on every message, in the executors. This module holds no rule: that for loss is in
+`spark_jobs.checks.loss`, and `spark_jobs.checks.messages` lists them all.
 
-steps ─┬─► by queue ─► facts ─┐
-       └─► by address ────────┴─► messages ─┬─► findings
-                                            └─► by FIFO group ─► findings
+A step is one event from the journal, and an address is a message's id. The batch audit judges the steps of a whole
+journal. The streaming audit judges the new steps and those of messages that are still open.
+
+    1. Survey the queues: their purges, their deletions and the features that they use.
+    2. Sort the steps by address, and apply the rules to those of each message. That gives its row and its findings.
+    3. If the rows show that a clock was wrong or a node's journal is missing, add that doubt, and repeat 2 once.
+    4. Check the order within each FIFO group, which gives further findings.
 """
 
 from __future__ import annotations
@@ -12,44 +15,43 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
 
 from pyspark.sql import DataFrame
 
 from spark_jobs.checks.accounts import with_times
 from spark_jobs.checks.census import sort_steps
-from spark_jobs.checks.evidence import CLOCKS, Doubt, Evidence
+from spark_jobs.checks.clocks import doubt_clocks, find_clocks_set_back
+from spark_jobs.checks.evidence import Doubt, Evidence
 from spark_jobs.checks.fifo import check_timeline, select_timeline
 from spark_jobs.checks.history import MESSAGES
 from spark_jobs.checks.messages import add_steps, judge_batches
 from spark_jobs.checks.moves import link_moves
-from spark_jobs.checks.queues import BEHIND, gather_facts, merge_queue_steps, summarize_queues
+from spark_jobs.checks.survey import Survey, survey_queues
 from spark_jobs.checks.window import is_within
-from spark_jobs.common.staging import collect_all, local_frame, materialize, to_spark, union_all
+from spark_jobs.common.staging import materialize, to_spark, union_all
 from spark_jobs.journal.tables import Step
 
-_NEEDED_WITH = {
-    **dict.fromkeys(("is_fifo", "sequence", "call"), "has_fifo"),
-    **dict.fromkeys(("intent", "outcome"), "has_doubts"),
-    **dict.fromkeys(("is_pop", "is_single_delivery"), "has_pops"),
-    **dict.fromkeys(("run", "sender", "index"), "has_senders"),
-    **{"is_pool": "has_pool", "node": None, "count": None, "oldest_ms": None, "census": None},
+_FIELDS_BY_FEATURE = {
+    "has_fifo": ("is_fifo", "sequence", "call"),
+    "has_doubts": ("intent", "outcome"),
+    "has_pops": ("is_pop", "is_single_delivery"),
+    "has_senders": ("run", "sender", "index"),
+    "has_pool": ("is_pool",),
 }
-"""The fields that are shuffled only if a queue has that feature, since the JVM's cost is by the field."""
-_DRIFT_MS = 600_000
-"""Clocks that are seen to differ are doubted for so long before and after."""
+"""The fields of a step that the rules need only if some queue has that feature."""
+_UNUSED_FIELDS = ("node", "count", "oldest_ms", "census")
+"""The fields that no rule reads in the steps of a message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Judged:
-    """Holds the rows of queues (`summarize_queues`) and of messages, and the evidence with what was inferred from
-    them."""
+    """Holds a row for each queue and for each message, and the evidence by which they were judged."""
 
     queues: DataFrame
     messages: DataFrame
     evidence: Evidence
     features: set[str]
-    """The names of the columns of `queues` that are set for at least one queue, such as `has_fifo`."""
+    """As in `Survey`."""
     skew_ms: int = 0
     """A lower bound of the difference between clocks, if it exceeds what was allowed for."""
 
@@ -58,46 +60,50 @@ class Judged:
         found = self.messages.selectExpr("inline(findings)", "is_closed", "true AS is_other_closed")
         if "has_fifo" not in self.features:
             return found
-        line, evidence = union_all(select_timeline(self.messages), *unfinished), self.evidence
-        return union_all(found, check_timeline(line, 2 * evidence.skew_ms, evidence).where(is_within(evidence.window)))
+        timeline = union_all(select_timeline(self.messages), *unfinished)
+        of_groups = check_timeline(timeline, 2 * self.evidence.skew_ms, self.evidence)
+        return union_all(found, of_groups.where(is_within(self.evidence.window)))
 
 
 def judge_steps(
     steps: DataFrame,
     evidence: Evidence,
     stage: str,
-    infer: Callable[[Judged], list[Doubt]],
+    find_missing_nodes: Callable[[Judged], list[Doubt]],
     *,
+    survey: Survey | None = None,
     keeps_steps: bool = False,
 ) -> Judged:
-    """Judges every message of these steps, and does so again if the result casts doubt on the journal: by its clocks,
-    or by what `infer` finds. `stage` is a directory for intermediate files."""
-    summary = summarize_queues(steps, evidence)
-    rows = collect_all(queues=summary, steps=merge_queue_steps(steps, evidence))
-    facts = gather_facts(rows["queues"], rows["steps"])
-    queues = local_frame(steps.sparkSession, [tuple(row.values()) for row in rows["queues"]], summary.schema)
-    features = {name for row in rows["queues"] for name, value in row.items() if value}
-    needed = [name for name in Step._fields if name not in _NEEDED_WITH or _NEEDED_WITH[name] in features]
-    schema = add_steps(needed) if keeps_steps else MESSAGES
-    linked = link_moves(steps) if "has_unrecorded_moves" in features else steps
-    in_order = sort_steps(linked, needed, has_census="has_census" in features)
+    """Judges every message of these steps. `stage` is a directory for intermediate files. A caller that has made the
+    `survey` of these steps passes it. With `keeps_steps`, each message's row holds its steps."""
+    survey = survey or survey_queues(steps, evidence)
+    evidence = _add_doubts(evidence, doubt_clocks(survey.clock_differences))
+    judged = _apply_rules(steps, survey, evidence, stage, keeps_steps)
 
-    def judge(known: Evidence, more: list[Doubt]) -> Judged:
-        known = replace(known, doubts=[*known.doubts, *more])
-        apply_rules = partial(judge_batches, queues=facts, evidence=known, schema=schema)
-        messages = materialize(with_times(in_order.mapInArrow(apply_rules, to_spark(schema))), f"{stage}/messages")
-        return Judged(queues, messages, known, features)
+    set_back = find_clocks_set_back(judged.messages, evidence.skew_ms)
+    if doubts := doubt_clocks(set_back) + find_missing_nodes(judged):
+        judged = _apply_rules(steps, survey, _add_doubts(evidence, doubts), stage, keeps_steps)
 
-    behind = [[row[name] for name in BEHIND] for row in rows["queues"]]
-    judged = judge(evidence, doubt_clocks(behind))
-    set_back = judged.messages.where(f"stepped_ms > {evidence.skew_ms}")
-    stepped = set_back.selectExpr("max(stepped_ms)", "min(ended_ms)", "max(last_ms)").collect()
-    if more := doubt_clocks(stepped) + infer(judged):
-        judged = judge(judged.evidence, more)
-    return replace(judged, skew_ms=max(row[0] or 0 for row in (*behind, *stepped)))
+    differences = survey.clock_differences + set_back
+    return replace(judged, skew_ms=max((one.size_ms for one in differences), default=0))
 
 
-def doubt_clocks(differences: list[Any]) -> list[Doubt]:
-    """Returns the doubt that follows from differences: the size of each, and when it was first and last seen."""
-    times = [time_ms for size_ms, *span in differences if size_ms for time_ms in span]
-    return [Doubt("clock", CLOCKS, min(times) - _DRIFT_MS, max(times) + _DRIFT_MS)] if times else []
+def _apply_rules(steps: DataFrame, survey: Survey, evidence: Evidence, stage: str, keeps_steps: bool) -> Judged:
+    fields = _choose_fields(survey.features)
+    schema = add_steps(fields) if keeps_steps else MESSAGES
+    if "has_unrecorded_moves" in survey.features:
+        steps = link_moves(steps)
+    in_order = sort_steps(steps, fields, has_census="has_census" in survey.features)
+    judge = partial(judge_batches, queues=survey.facts, evidence=evidence, schema=schema)
+    messages = with_times(in_order.mapInArrow(judge, to_spark(schema)))
+    return Judged(survey.queues, materialize(messages, f"{stage}/messages", is_lazy=True), evidence, survey.features)
+
+
+def _choose_fields(features: set[str]) -> list[str]:
+    """Lists the fields of a step that the rules need. The others are not shuffled, since each costs the JVM time."""
+    idle = {name for feature, names in _FIELDS_BY_FEATURE.items() if feature not in features for name in names}
+    return [name for name in Step._fields if name not in idle and name not in _UNUSED_FIELDS]
+
+
+def _add_doubts(evidence: Evidence, doubts: list[Doubt]) -> Evidence:
+    return replace(evidence, doubts=[*evidence.doubts, *doubts])

@@ -41,7 +41,7 @@ def describe_failure(error: BaseException, memory: str) -> str:
             "Spark's JVM did not start, for the reason above. It needs Java 17 or 21 (`java -version`), in JAVA_HOME "
             "if that is set, otherwise in PATH."
         )
-    cause = _cause(text)
+    cause = find_cause(text)
     return cause.partition(": ")[2] if cause.startswith(_OURS) else f"Spark failed: {cause}"
 
 
@@ -51,7 +51,7 @@ def report_failure(text: str) -> int:
     return 2
 
 
-def _cause(text: str) -> str:
+def find_cause(text: str) -> str:
     """Returns the last exception raised in a task, or the first line."""
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     raised = [line for line in lines if _is_raised(line)]

@@ -144,6 +144,13 @@ def write(path: str, content: bytes) -> None:
             raise JobError(f"{path} can't be replaced.")
 
 
+def sync(path: str) -> None:
+    """Makes a local file that Spark has written survive a power failure. Other file systems see to that themselves."""
+    if local := local_path(path):
+        with local.open("rb") as file:
+            system.sync(file.fileno())
+
+
 def remove(*paths: str) -> None:
     """Removes each file, or directory with all in it, if there is one."""
     for path in paths:

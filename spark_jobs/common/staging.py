@@ -71,10 +71,15 @@ def to_spark(schema: pa.Schema) -> StructType:
     return from_arrow_schema(schema)
 
 
-def materialize(rows: DataFrame, path: str) -> DataFrame:
+def materialize(rows: DataFrame, path: str, *, is_lazy: bool = False) -> DataFrame:
     """Returns the same rows, computed once for further use: read from `path`, or, if a shuffle has one partition, held
-    by Spark until nothing refers to them."""
-    return rows.localCheckpoint().coalesce(1) if is_small(rows) else write_parquet(rows, path)
+    by Spark until nothing refers to them. With `is_lazy`, those are computed by the first job that uses them."""
+    return rows.localCheckpoint(not is_lazy).coalesce(1) if is_small(rows) else write_parquet(rows, path)
+
+
+def hold_if_small(rows: DataFrame) -> DataFrame:
+    """Returns the same rows. In a session for small data they are planned and computed once, by their first job."""
+    return rows.localCheckpoint(eager=False).coalesce(1) if is_small(rows) else rows
 
 
 def collect_all(**tables: DataFrame) -> dict[str, list[dict[str, Any]]]:

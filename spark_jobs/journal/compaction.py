@@ -22,7 +22,7 @@ from pyspark.sql import functions as F
 
 from cqs.events import VERSION
 from cqs.journal.archive import open_archive
-from spark_jobs.common import files, session
+from spark_jobs.common import files, parquet, session
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError, UnknownVersion
 from spark_jobs.common.staging import hour_of, local_frame, read_parquet, timestamp_of, to_spark, write_hours
@@ -38,6 +38,7 @@ _UPLOADED = re.compile(r"(s3://.+)/(\d{4}-\d\d-\d\d/\d\d/[^/]+)")
 _WITHOUT_RETRIES = re.compile(r"local(\[[0-9*]+\])?")
 _NOTES = "notes"
 """The partition of the summaries and bad lines, which is moved out of the table."""
+_NOTE = pa.schema(map(EVENTS.field, ("event", "path", "reason")))
 _DRIVER_FILES = 16
 _PATHS_SHOWN = 3
 
@@ -75,31 +76,36 @@ def compact(
     files.remove(table, notes)
     # On a cluster, tasks are repeated or run twice at once, and so need the commit protocol of Spark's writer.
     own = files.local_path(files.to_url(table)) if _WITHOUT_RETRIES.fullmatch(spark.sparkContext.master or "") else None
-    _append(_decode_in_executors(spark, paths, own), table, notes)
-    summaries = _collect_summaries(read_parquet(spark, schema, notes))
+    decoded = _decode_in_executors(spark, paths, own)
+    if decoded.columns == _NOTE.names:
+        decoded.write.parquet(notes)
+    else:
+        _append(decoded, table, notes)
+    summaries = _parse_summaries(parquet.read_rows(notes, "event", "reason"))
     if left := sorted(set(paths) - {file.path for file in summaries}):
         contents = _fetch(left, failed)
         while some := list(islice(contents, _DRIVER_FILES)):
             sys.stderr.write(f"audit: no executor could read {some[0][0]}, so the driver does, which is slower\n")
             _append(_decode(local_frame(spark, some, "path string, content binary")), table, notes)
-        summaries = _collect_summaries(read_parquet(spark, schema, notes))
+        summaries = _parse_summaries(parquet.read_rows(notes, "event", "reason"))
     events = read_parquet(spark, schema, table)
     if (once := _drop_repeats(events, summaries, known)) is not events:
         _append(once, f"{stage}/once", notes)
         files.remove(table)
         files.move(f"{stage}/once", table)
         events = read_parquet(spark, schema, table)
-    bad = read_parquet(spark, schema, notes).where(event_in(BAD)).selectExpr("path", "reason AS text")
+    bad = read_parquet(spark, to_spark(_NOTE), notes).where(event_in(BAD)).selectExpr("path", "reason AS text")
     return Compacted(events, bad, summaries, failed)
 
 
 def summarize_files(spark: SparkSession, paths: Sequence[str]) -> list[FileSummary]:
     """Returns the summaries of those files that the executors can read, and writes nothing."""
-    return _collect_summaries(_decode_in_executors(spark, paths))
+    summaries = _decode_in_executors(spark, paths).where(event_in(SUMMARY))
+    return _parse_summaries(summaries.select("event", "reason").collect())
 
 
-def _collect_summaries(rows: DataFrame) -> list[FileSummary]:
-    texts = sorted(text for (text,) in rows.where(event_in(SUMMARY)).select("reason").collect())
+def _parse_summaries(notes: Iterable[tuple[str, ...]]) -> list[FileSummary]:
+    texts = sorted(text for event, text in notes if event == SUMMARY)
     return [msgspec.json.decode(text, type=FileSummary) for text in texts]
 
 
@@ -112,20 +118,21 @@ def _append(rows: DataFrame, table: str, notes: str) -> None:
 
 
 def _decode_in_executors(spark: SparkSession, paths: Sequence[str], table: Path | None = None) -> DataFrame:
-    """Returns the rows of the files, but for the events that the tasks write to `table` themselves."""
+    """Returns the rows of the files, but for the events that the tasks write to `table` themselves. If they write
+    all, the rows have only the columns of a note."""
     of_hadoop = {path for path in paths if files.needs_spark(path) and not _UPLOADED.fullmatch(path)}
     direct = sorted(set(paths) - of_hadoop)
     tasks = max(1, min(len(direct), int(spark.conf.get(session.PARTITIONS) or 1)))
 
     def read(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         rows = decode_files(_fetch((direct[place] for batch in batches for place in batch["id"].to_pylist()), {}))
-        return write_events(rows, table) if table else rows
+        return (note.select(_NOTE.names) for note in write_events(rows, table)) if table else rows
 
-    parts = [spark.range(len(direct), numPartitions=tasks).mapInArrow(read, to_spark(EVENTS))]
+    parts = [spark.range(len(direct), numPartitions=tasks).mapInArrow(read, to_spark(_NOTE if table else EVENTS))]
     if there := sorted(filter(files.exists, of_hadoop)):
         reader = spark.read.format("binaryFile").options(ignoreCorruptFiles=True, ignoreMissingFiles=True)
         parts.append(_decode(reader.load(list(map(escape_glob, there))).select("path", "content")))
-    return reduce(lambda one, other: one.union(other), parts)
+    return reduce(lambda one, other: other.unionByName(one, allowMissingColumns=True), parts)
 
 
 def _decode(contents: DataFrame) -> DataFrame:

@@ -11,7 +11,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import EventName
 from cqs.journal.archive import Entry
-from spark_jobs.common import files
+from spark_jobs.common import files, parquet
 from spark_jobs.common.arguments import check_journal_dirs
 from spark_jobs.common.errors import JobError, NoJournal
 from spark_jobs.journal.archive import connect, describe_unreadable, is_archive
@@ -19,7 +19,7 @@ from spark_jobs.journal.compaction import compact
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity
 from spark_jobs.journal.pruning import EVERYTHING, SkippedFiles, TimeRange, prune_files
 from spark_jobs.journal.recent import list_uploads
-from spark_jobs.journal.tables import DEFAULTS, event_in
+from spark_jobs.journal.tables import DEFAULTS, EVENTS, event_in
 
 _PATTERNS = ("*.jsonl.open", "*.jsonl.gz", "*.jsonl")
 """Open files are listed first, so that one which is finished meanwhile is found in at least one form."""
@@ -61,6 +61,8 @@ def read_journal(
     for path, error in read.failed.items():
         if files.needs_spark(path) and not isinstance(error, FileNotFoundError):
             raise JobError(describe_unreadable(path, error))
+    if not files.find(table, "hour=*"):
+        parquet.write_table(f"{table}/{parquet.NO_HOUR}", parquet.add_timestamps(EVENTS, "time").empty_table())
     summaries = [*read.summaries, *map(FileSummary, read.failed)]
     written, lines = [file for file in summaries if file.node], read.events.fillna(DEFAULTS)
     return Journal(

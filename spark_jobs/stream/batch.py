@@ -9,40 +9,71 @@ that is kept out of the batches.
     reopened messages ─────┘               └─► all, less what they counted before ─► the windows
 
 State n follows from state n-1 and the files alone, so a batch that runs again after a crash has the same result.
+
+Planning a Spark job costs more than the rows of a usual batch do. So such a batch has few, after the one that decodes
+its files: survey the queues, judge, inspect the result, write the open steps, count, and write the closed messages and
+their findings. Corrections, FIFO groups, a backlog and notable findings add theirs only when they occur.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
+import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from cqs.statement import Status
 from spark_jobs.checks import accounts, census
-from spark_jobs.checks.accounts import IS_NOTABLE, WINDOW, WINDOWS, add_windows, count_windows
+from spark_jobs.checks.accounts import IS_NOTABLE
+from spark_jobs.checks.clocks import doubt_clocks
 from spark_jobs.checks.evidence import MISSING_NODE, Doubt
 from spark_jobs.checks.figures import LABELS
-from spark_jobs.checks.findings import COLUMNS, FINDINGS, Kind, kind_in
-from spark_jobs.checks.judging import Judged, doubt_clocks, judge_steps
+from spark_jobs.checks.findings import FINDINGS, Kind, kind_in
+from spark_jobs.checks.judging import Judged, judge_steps
 from spark_jobs.checks.missing_nodes import IS_UNRECEIVED
-from spark_jobs.checks.queues import BEHIND, CALL_COUNTS, merge_queue_steps, summarize_queues
-from spark_jobs.common.staging import collect_all, local_frame, materialize, to_spark, union_all, write_parquet
+from spark_jobs.checks.queues import CALL_COUNTS, merge_queue_steps
+from spark_jobs.checks.survey import Survey, survey_queues
+from spark_jobs.common.staging import (
+    collect_all,
+    hold_if_small,
+    local_frame,
+    materialize,
+    to_spark,
+    union_all,
+    write_parquet,
+)
 from spark_jobs.journal.coverage import Delays
-from spark_jobs.journal.tables import CHANGES, QUEUE, TIME_MS, event_in
-from spark_jobs.stream import backlog, order, state
+from spark_jobs.journal.tables import CHANGES, TIME_MS, Step, event_in, to_arrow
+from spark_jobs.stream import backlog, entries
 from spark_jobs.stream.checkpoint import VERSION, StateDirectory, StateMetadata
-from spark_jobs.stream.corrections import Reopened, Span, list_changed_times, read_censuses, reopen
-from spark_jobs.stream.figures import collect_figures, find_period
-from spark_jobs.stream.migration import read_steps
-from spark_jobs.stream.tables import TableChanges, name_partition
+from spark_jobs.stream.corrections import Reopened, Span, list_changed_times, read_censuses, reopen, select_unknown
+from spark_jobs.stream.counting import Counting
+from spark_jobs.stream.entries import Entry
+from spark_jobs.stream.figures import find_period
+from spark_jobs.stream.migration import read_counts, read_steps
+from spark_jobs.stream.order import Marks
+from spark_jobs.stream.tables import SCHEMAS, TableChanges
+from spark_jobs.stream.verdicts import sum_windows, write_verdicts
 
 LISTED_MAX = 1_000
 _IS_LISTED = kind_in(Kind.LOST, Kind.PERHAPS_ENDED)
-_LISTED = [name for name in (*COLUMNS, "message_id") if name != "amount"]
+_LISTED = SCHEMAS["lost"].names
+_IS_PROVISIONAL = f"NOT is_closed AND {IS_NOTABLE} AND status != '{Status.PENDING}'"
+_Rows = dict[str, list[dict[str, Any]]]
+
+
+class _Sizes(NamedTuple):
+    """Says how many messages and findings a batch has of each sort, so that no Spark job runs for none."""
+
+    closed_messages: int
+    parkable_messages: int
+    closed_findings: int
+    notable_findings: int
+    provisional_findings: int
 
 
 @dataclass(slots=True)
@@ -64,63 +95,87 @@ class Batch:
     def run(self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]) -> StateMetadata:
         """Writes the rows of the state and the tables' new files, and returns the metadata. `late` are the times of
         late files, and `resize` gets the number of old steps. Raises JobError."""
-        steps, parked, reopened = self._gather(new, late, resize)
-        judged = judge_steps(steps, self.now.to_evidence(self.delays), self.stage, self._infer_nodes, keeps_steps=True)
-        self.now = self.now.with_inferred(judged.evidence.doubts, judged.skew_ms)
-        self.here.write("queues", merge_queue_steps(steps, judged.evidence))
-        prior = union_all(self.before.read("findings", to_spark(FINDINGS)), *([reopened.findings] if reopened else []))
+        steps, parked = self._gather(new, late, resize)
+        steps, survey, reopened = self._survey(hold_if_small(steps), late)
+        judged = self._judge(steps, survey)
+        prior = self._read_prior_findings(reopened)
         messages, found = self._find(judged, parked, prior)
-        self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence))
-        changes = self._count_windows(messages, found, parked, reopened)
-        is_late = f"{event_in(*CHANGES, EventName.GIVEN_BACK)} AND {TIME_MS} <= {self.then.mark_ms}"
-        shown = {one.address for one in self.then.ledger.examples} | {one["address"] for one in self.then.lost}
-        rows = collect_all(
-            windows=add_windows(changes, by=["window_ms"]),
-            tallies=accounts.count_causes(union_all(found, state.negate(prior, ["amount"]))),
-            examples=accounts.choose_examples(messages, found),
-            judged=local_frame(self.here.spark, zip(shown), "address string").join(prior, "address", "left_semi"),
-            lost=found.where(f"is_closed AND {_IS_LISTED}")
-            .select(_LISTED)
-            .orderBy(F.desc("at_ms"), "address")
-            .limit(LISTED_MAX),
-            late=new.selectExpr(f"count_if({is_late}) AS lines"),
-        )
+        sizes, examples = self._inspect(messages, found)
+        self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence), sizes.parkable_messages)
+        changes = self._count(messages, found, judged.queues, parked, reopened, sizes)
+
+        rows: _Rows = {"tallies": [], "judged": [], "lost": []}
+        if sizes.notable_findings or prior:
+            rows |= self._tally(found, prior)
+        rows |= {"examples": examples, "windows": sum_windows(changes, ["window_ms"]).to_pylist()}
         again = {row["address"] for row in rows["judged"]}
         self.now = replace(
             self.now,
             ledger=self.then.ledger.add(rows, self.now.latest_ms),
             lost=[*rows["lost"], *(one for one in self.then.lost if one["address"] not in again)][:LISTED_MAX],
-            late_lines=self.then.late_lines + rows["late"][0]["lines"],
-            figures=self._count_figures(messages, found, judged.queues, parked, reopened),
         )
         self._write_verdicts(changes)
-        self._write_tables(messages, found, reopened, has_losses=bool(rows["lost"]))
+        self._write_tables(messages, found, sizes)
+        self._write_losses(found, reopened, has_losses=bool(rows["lost"]))
         return replace(self.now, version=VERSION, replaced=self.tables.replaced)
 
     def _gather(
         self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]
-    ) -> tuple[DataFrame, DataFrame, Reopened | None]:
-        """Returns all steps to judge, the index of the messages that stay parked, and those that were reopened."""
-        spark, old, taken = self.here.spark, read_steps(self.before, self.then.version), []
-        resize(count := old.count())
-        steps, parked = union_all(old, new.selectExpr("*", "true AS is_new")), local_frame(spark, [], backlog.INDEX)
+    ) -> tuple[DataFrame, DataFrame | None]:
+        """Returns the steps of new and open messages, and the index of those that stay parked, if there is one."""
+        old, parked, taken = read_steps(self.before, self.then.version), None, []
+        resize(count := self.before.count("open") + self.before.count("queues"))
+        steps = union_all(old, new.selectExpr("*", "true AS is_new"))
         if self.then.has_backlog:
             parked = self.before.read("backlog", backlog.INDEX)
             taken = backlog.find_touched(parked, steps, self.now.to_evidence(self.delays))
-        if taken:
-            resize(count + len(taken) * backlog.MESSAGES_A_FILE)
-            steps = union_all(steps, backlog.read_files(parked, f"{self.here.output}/backlog", taken))
-        if self.then.has_backlog:
+            if taken:
+                resize(count + len(taken) * backlog.MESSAGES_A_FILE)
+                steps = union_all(steps, backlog.read_files(parked, f"{self.here.output}/backlog", taken))
             counted = backlog.note_counts(parked, steps, self.now.to_evidence(self.delays))
-            parked = materialize(counted, f"{self.stage}/parked")
+            parked = materialize(counted, f"{self.stage}/parked").where(~F.col("file").isin(taken))
         if late:
             until_ms = self.then.to_evidence(self.delays).recorded_ms
             steps = union_all(steps, read_censuses(self.tables, min(late)[0], until_ms))
-        behind = summarize_queues(steps.where("is_new"), self.now.to_evidence(self.delays)).select(*BEHIND).collect()
-        self.now = replace(self.now.with_inferred(doubt_clocks(behind)), taken_back=taken)
-        if reopened := reopen(self.tables, steps, self.then, list_changed_times(self.then, self.now), late, self.stage):
+        self.now = replace(self.now, taken_back=taken)
+        return steps, parked
+
+    def _survey(self, steps: DataFrame, late: Sequence[Span]) -> tuple[DataFrame, Survey, Reopened | None]:
+        """Reopens the closed messages that need it. Returns all steps to judge, their survey, and those messages."""
+        is_late = f"is_new AND {event_in(*CHANGES, EventName.GIVEN_BACK)} AND {TIME_MS} <= {self.then.mark_ms}"
+        survey = survey_queues(
+            steps,
+            self.now.to_evidence(self.delays),
+            late=steps.selectExpr(f"count_if({is_late}) AS lines"),
+            unknown=select_unknown(steps, self.then).limit(1),
+        )
+        late_lines = self.then.late_lines + survey.others["late"][0]["lines"]
+        self.now = replace(self.now.with_inferred(doubt_clocks(survey.clock_differences)), late_lines=late_lines)
+        changed, reopened = list_changed_times(self.then, self.now), None
+        if changed or late or survey.others["unknown"]:
+            reopened = reopen(self.tables, steps, self.then, changed, late, self.stage)
+        if reopened:
             steps = union_all(steps, reopened.select_steps())
-        return steps, parked.where(~F.col("file").isin(taken)), reopened
+        if reopened or survey.clock_differences:
+            survey = survey_queues(steps, self.now.to_evidence(self.delays))
+        return steps, survey, reopened
+
+    def _judge(self, steps: DataFrame, survey: Survey) -> Judged:
+        """Judges the messages, and stores the steps of whole queues, which a new doubt may keep from being merged."""
+        evidence = self.now.to_evidence(self.delays)
+        judged = judge_steps(steps, evidence, self.stage, self._infer_nodes, survey=survey, keeps_steps=True)
+        self.now = self.now.with_inferred(judged.evidence.doubts, judged.skew_ms)
+        if judged.evidence == evidence:
+            self.here.write("queues", pa.Table.from_pylist(survey.steps, to_arrow(Step)))
+        else:
+            self.here.write("queues", merge_queue_steps(steps, judged.evidence))
+        return judged
+
+    def _read_prior_findings(self, reopened: Reopened | None) -> DataFrame | None:
+        """Returns what earlier batches have counted for the messages of this one, or None for nothing."""
+        parts = [self.before.read("findings", to_spark(FINDINGS))] if self.before.count("findings") else []
+        parts += [reopened.findings] if reopened else []
+        return union_all(*parts) if parts else None
 
     def _infer_nodes(self, judged: Judged) -> list[Doubt]:
         """Returns a doubt if a node's journal seems to be missing. Servers that record no runs show a missing one only
@@ -137,14 +192,15 @@ class Batch:
         [(from_ms, until_ms)] = signs.selectExpr("min(window_ms)", "max(last_ms)").collect()
         return [Doubt("node", MISSING_NODE, from_ms, until_ms + self.delays.delay_ms)] if until_ms else []
 
-    def _find(self, judged: Judged, parked: DataFrame, prior: DataFrame) -> tuple[DataFrame, DataFrame]:
+    def _find(self, judged: Judged, parked: DataFrame | None, prior: DataFrame | None) -> tuple[DataFrame, DataFrame]:
         """Returns the messages and their findings. A FIFO finding is about two messages, the delivered one and the
         overtaken one. It no longer changes once the overtaken message is closed. While it is undecided and that message
         is open, the delivered message stays open too."""
-        messages, found = judged.messages, judged.select_findings(backlog.select_unfinished(parked))
         if "has_fifo" not in judged.features:
-            return messages, materialize(found, f"{self.stage}/findings")
-        found = materialize(found, f"{self.stage}/findings")
+            return judged.messages, judged.select_findings()
+        messages, unfinished = judged.messages, [backlog.select_unfinished(parked)] if parked else []
+        found = materialize(judged.select_findings(*unfinished), f"{self.stage}/findings", is_lazy=True)
+        prior = prior or local_frame(self.here.spark, [], to_spark(FINDINGS))
         if union_all(found, prior).where(f"other != '' AND status != '{Status.PENDING}'").isEmpty():
             return messages, found
         kept = prior.where("other != ''").join(messages.selectExpr("address AS other"), "other", "left_anti")
@@ -157,86 +213,106 @@ class Batch:
         found = union_all(found.drop("is_closed"), kept).join(messages.select("address", "is_closed"), "address")
         return messages, materialize(found, f"{self.stage}/kept")
 
-    def _keep_open(self, messages: DataFrame, index: DataFrame, censuses: DataFrame) -> None:
+    def _inspect(self, messages: DataFrame, found: DataFrame) -> tuple[_Sizes, list[dict[str, Any]]]:
+        """Returns the sizes of the result, and the examples for the statement."""
+        rows = collect_all(
+            messages=messages.selectExpr(
+                "count_if(is_closed) AS closed_messages",
+                f"count_if({backlog.can_park(self.now.settled_ms)}) AS parkable_messages",
+            ),
+            findings=found.selectExpr(
+                "count_if(is_closed) AS closed_findings",
+                f"count_if({IS_NOTABLE} OR {_IS_LISTED}) AS notable_findings",
+                f"count_if({_IS_PROVISIONAL}) AS provisional_findings",
+            ),
+            examples=accounts.choose_examples(messages, found),
+        )
+        return _Sizes(**rows["messages"][0], **rows["findings"][0]), rows["examples"]
+
+    def _keep_open(self, messages: DataFrame, parked: DataFrame | None, censuses: DataFrame, parkable: int) -> None:
         """Writes these censuses and the steps of open messages, and parks the waiting ones if they are many."""
         can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
-        has_backlog = self.then.has_backlog and not index.isEmpty()
-        if (count := (waiting := messages.where(can_park)).count()) >= backlog.MESSAGES_A_FILE:
-            index = union_all(index, backlog.park(waiting, count, f"{self.here.output}/backlog", self.here.number))
-            still_open, has_backlog = still_open.where(f"NOT ({can_park})"), True
-        if has_backlog:
-            self.here.write("backlog", index)
+        indexes = [parked] if parked and not (self.now.taken_back and parked.isEmpty()) else []
+        if parkable >= backlog.MESSAGES_A_FILE:
+            folder = f"{self.here.output}/backlog"
+            indexes.append(backlog.park(messages.where(can_park), parkable, folder, self.here.number))
+            still_open = still_open.where(f"NOT ({can_park})")
+        if has_backlog := bool(indexes):
+            self.here.write("backlog", union_all(local_frame(self.here.spark, [], backlog.INDEX), *indexes))
         self.here.write("open", union_all(still_open.selectExpr("inline(steps)"), censuses))
         self.now = replace(self.now, has_backlog=has_backlog)
 
-    def _count_windows(
-        self, messages: DataFrame, found: DataFrame, parked: DataFrame, reopened: Reopened | None
-    ) -> DataFrame:
-        """Returns how the windows have changed, and stores what the open messages count in them."""
-        waiting = parked.selectExpr(*WINDOW, "waiting AS sent", "waiting AS open")
-        still_open = count_windows(messages.where("NOT is_closed"), found.where("NOT is_closed"))
-        before = [
-            self.before.read("windows", WINDOWS),
-            *([count_windows(reopened.messages, reopened.findings)] if reopened else []),
+    def _count(
+        self,
+        messages: DataFrame,
+        found: DataFrame,
+        queues: DataFrame,
+        parked: DataFrame | None,
+        reopened: Reopened | None,
+        sizes: _Sizes,
+    ) -> pa.Table:
+        """Stores the new counts, enters the figures into the metadata, and returns how the windows have changed."""
+        ordered = union_all(messages, backlog.select_first(parked)) if parked else messages
+        of_shares = [entries.select_placed(ordered, self.then.settled_ms), entries.select_counts(messages, found)]
+        of_queues = [
+            entries.select_windows(messages, found if sizes.notable_findings else None),
+            entries.select(queues, Entry.CLOSED, *CALL_COUNTS),
         ]
-        self.here.write("windows", add_windows(still_open, waiting))
-        changes = add_windows(
-            count_windows(messages, found), waiting, state.negate(union_all(*before), accounts.COUNTS)
-        )
-        return materialize(changes, f"{self.stage}/changes")
-
-    def _count_figures(
-        self, messages: DataFrame, found: DataFrame, queues: DataFrame, parked: DataFrame, reopened: Reopened | None
-    ) -> dict[str, Any]:
-        """Adds the closed messages to the totals, and returns the figures of all."""
-        parts = [
-            state.count_all(messages, found),
-            queues.selectExpr(*QUEUE, *CALL_COUNTS, "true AS is_closed"),
-            parked.selectExpr(*LABELS, "waiting", "waiting AS acknowledged", "false AS is_closed"),
-        ]
+        if parked:
+            of_shares += [entries.select(parked, Entry.OPEN, "waiting", "waiting AS acknowledged", by=LABELS)]
+            of_queues += [entries.select(parked, Entry.OPEN_WINDOW, "window_ms", "waiting AS sent", "waiting AS open")]
         if reopened:
-            counted = state.count_all(reopened.messages, reopened.findings.selectExpr("*", "true AS is_closed"))
-            parts.append(state.negate(counted, [*state.COUNTS, "messages"]))
-        known = state.retain_largest(self.before.read("totals", state.TOTALS))
-        of_order = self._count_order(union_all(messages, backlog.select_first(parked)), known)
-        counts = union_all(state.with_shares(state.round_latencies(union_all(*parts))), of_order)
-        counts = materialize(counts, f"{self.stage}/counts")
-        self.here.write("totals", state.add_totals(known, counts.where("is_closed")))
-        latencies = self.before.read("latencies", state.LATENCIES).join(known, "uid", "left_semi")
-        self.here.write("latencies", state.add_latencies(latencies, counts.where("is_closed"), self.now.latest_ms))
-        return collect_figures(self.here, counts.where("NOT is_closed"))
+            retracted = reopened.messages, reopened.findings.selectExpr("*", "true AS is_closed")
+            of_shares += [entries.select_counts(*retracted, sign=-1)]
+            of_queues += [entries.select_windows(*retracted, sign=-1)]
+        stored = read_counts(self.before, self.then.version)
+        marks = Marks(self.now.settled_ms, self.delays.delay_ms)
+        summary, changes = Counting(marks, self.now.latest_ms, self.then.smallest_share).run(
+            union_all(stored, *of_queues, entries.with_shares(union_all(*of_shares))),
+            f"{self.here.folder}/counts",
+            f"{self.stage}/counts",
+        )
+        self.now = replace(self.now, figures=summary.to_figures(), smallest_share=summary.smallest_share)
+        return changes
 
-    def _count_order(self, messages: DataFrame, known: DataFrame) -> DataFrame:
-        pending = self.before.read("pending", order.PENDING).fillna(0, ["shard"])
-        floors = self.before.read("floors", order.FLOORS).fillna(0, ["shard"]).join(known, "uid", "left_semi")
-        marks = order.Marks(self.then.settled_ms, self.now.settled_ms, self.delays.delay_ms)
-        part = order.advance_order(pending, floors, state.with_shares(messages), marks, f"{self.stage}/order")
-        self.here.write("pending", part.pending)
-        self.here.write("floors", part.floors)
-        return part.totals
+    def _tally(self, found: DataFrame, prior: DataFrame | None) -> _Rows:
+        """Collects how the `tallies` have changed, the latest `lost` messages, and the addresses in the published lists
+        that were `judged` again."""
+        lost = found.where(f"is_closed AND {_IS_LISTED}").select(_LISTED)
+        tables = {"lost": lost.orderBy(F.desc("at_ms"), "address").limit(LISTED_MAX)}
+        if prior:
+            shown = {one.address for one in self.then.ledger.examples} | {one["address"] for one in self.then.lost}
+            addresses = local_frame(self.here.spark, zip(shown), "address string")
+            tables["judged"] = addresses.join(prior, "address", "left_semi")
+            found = union_all(found, prior.withColumn("amount", F.expr("-amount")))
+        return collect_all(tallies=accounts.count_causes(found), **tables)
 
-    def _write_verdicts(self, changes: DataFrame) -> None:
+    def _write_verdicts(self, changes: pa.Table) -> None:
         """Writes again each hour whose counts or gaps have changed, or that was pending."""
         before, period = (find_period(one, self.delays) for one in (self.then, self.now))
-        hours = {name_partition(ms) for (ms,) in changes.select("window_ms").distinct().collect()}
         recent = min(before.until_ms, period.until_ms, self.then.settled_ms), self.now.latest_ms
-        for span in (recent, *list_changed_times(self.then, self.now)):
-            hours |= self.tables.list_partitions("verdicts", *span)
-        windows = add_windows(self.tables.read("verdicts", WINDOWS, hours), changes)
-        self.tables.append("verdicts", accounts.select_verdicts(windows, period))
-        self.tables.give_up_partitions("verdicts", hours)
+        spans = recent, *list_changed_times(self.then, self.now)
+        hours = {hour for span in spans for hour in self.tables.list_partitions("verdicts", *span)}
+        write_verdicts(self.tables, changes, hours, period)
 
-    def _write_tables(
-        self, messages: DataFrame, found: DataFrame, reopened: Reopened | None, *, has_losses: bool
-    ) -> None:
-        tables, closed = self.tables, found.where("is_closed")
-        tables.append("messages", messages.where("is_closed").drop("timeline"))
-        final = tables.append("findings", accounts.select_findings(closed))
-        provisional = found.where(f"NOT is_closed AND {IS_NOTABLE} AND status != '{Status.PENDING}'")
-        self.here.write("findings", provisional.select(FINDINGS.names))
-        names = tables.append("findings", accounts.select_findings(provisional))
-        self.now = replace(self.now, provisional=sorted(set(names) - set(final)))
-        lost = closed.where(_IS_LISTED).select(_LISTED)
+    def _write_tables(self, messages: DataFrame, found: DataFrame, sizes: _Sizes) -> None:
+        """Publishes the closed messages with their findings, and the notable findings of open ones for one batch."""
+        tables, names = self.tables, list[str]()
+        if sizes.closed_messages:
+            tables.append("messages", messages.where("is_closed").drop("timeline"))
+        if sizes.closed_findings:
+            tables.append("findings", accounts.select_findings(found.where("is_closed")))
+        if sizes.provisional_findings:
+            provisional, final = found.where(_IS_PROVISIONAL), tables.list_new("findings")
+            self.here.write("findings", provisional.select(FINDINGS.names))
+            tables.append("findings", accounts.select_findings(provisional))
+            names = sorted(set(tables.list_new("findings")) - set(final))
+        else:
+            self.here.write("findings", FINDINGS.empty_table())
+        self.now = replace(self.now, provisional=names)
+
+    def _write_losses(self, found: DataFrame, reopened: Reopened | None, *, has_losses: bool) -> None:
+        tables, lost = self.tables, found.where(f"is_closed AND {_IS_LISTED}").select(_LISTED)
         if reopened and not reopened.findings.where(_IS_LISTED).isEmpty():
             old = tables.read_files(lost.schema, tables.give_up("lost", [""], reopened.messages))
             lost, has_losses = union_all(lost, old.join(reopened.messages, "address", "left_anti")), True

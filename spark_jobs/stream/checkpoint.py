@@ -8,20 +8,21 @@ from posixpath import basename
 from typing import Any
 
 import msgspec
+import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from spark_jobs.checks.statement import Ledger
-from spark_jobs.common import files
+from spark_jobs.common import files, parquet
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.staging import read_parquet
 from spark_jobs.journal.coverage import Coverage
 from spark_jobs.stream.source import Offset
 
-VERSION = 4
+VERSION = 5
 METADATA = "memory.json"
 _IN_ALL_VERSIONS = {"files", "latest_ms", "mark_ms", "settled_ms", "late_lines", "skew_ms"}
-_SINCE_VERSION = {"queues": 2, "backlog": 3, "findings": 4, "windows": 4}
+_SINCE_VERSION = {"queues": 2, "backlog": 3, "findings": 4, "windows": 4, "counts": 5}
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,10 @@ class StateMetadata(Coverage):
     """The files of the published tables that this batch replaces."""
     provisional: list[str] = field(default_factory=list)
     """The published files with the findings of open messages, which the next batch replaces."""
+    smallest_share: tuple[int, int] | None = None
+    """The next batch forgets the totals of smaller shares (`spark_jobs.stream.totals`)."""
+    compacted_hour: str = ""
+    """The last hour in which the small files of all earlier ones were merged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,15 +66,27 @@ class StateDirectory:
     def folder(self) -> str:
         return f"{self.output}/states/{self.number}"
 
-    def read(self, name: str, schema: str | StructType) -> DataFrame:
-        """Reads a table, which is empty if the state's version had none. Raises JobError if it is missing."""
+    def locate(self, name: str) -> str:
+        """Returns the path of a table. Raises JobError if it is missing, unless the state's version had none."""
         path = f"{self.folder}/{name}"
         if self.number >= 0 and not files.exists(path) and self.read_json()["version"] >= _SINCE_VERSION.get(name, 1):
             raise JobError(f"{path} is missing from the streaming audit's state: name a new --output.")
-        return read_parquet(self.spark, schema, path)
+        return path
 
-    def write(self, name: str, rows: DataFrame) -> None:
-        rows.write.mode("overwrite").parquet(f"{self.folder}/{name}")
+    def read(self, name: str, schema: str | StructType) -> DataFrame:
+        """Reads a table, which is empty if the state's version had none. Raises JobError."""
+        return read_parquet(self.spark, schema, self.locate(name))
+
+    def count(self, name: str) -> int:
+        """Counts the rows of a table without a Spark job. Raises JobError."""
+        return parquet.count_rows(self.locate(name))
+
+    def write(self, name: str, rows: DataFrame | pa.Table) -> None:
+        """Writes a table that the state does not have yet."""
+        if isinstance(rows, DataFrame):
+            rows.write.parquet(f"{self.folder}/{name}")
+        else:
+            parquet.write_table(f"{self.folder}/{name}", rows)
 
     def write_metadata(self, metadata: StateMetadata) -> None:
         """Writes the metadata atomically and durably, which completes the state."""

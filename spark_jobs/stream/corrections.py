@@ -63,6 +63,13 @@ def read_censuses(tables: TableChanges, from_ms: int, until_ms: int) -> DataFram
     return select_steps(events.where(f"census != '' AND at_ms BETWEEN {from_ms} AND {until_ms}").fillna(DEFAULTS))
 
 
+def select_unknown(steps: DataFrame, then: StateMetadata) -> DataFrame:
+    """Selects the addresses from a settled time that have only new steps, and so may be of closed messages."""
+    is_new = "coalesce(is_new, false)"
+    old = steps.where(f"address != '' AND address < '{text_of(first_at(max(then.settled_ms, 0) + 1))}'")
+    return aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")
+
+
 def reopen(
     tables: TableChanges,
     steps: DataFrame,
@@ -73,9 +80,7 @@ def reopen(
 ) -> Reopened | None:
     """Takes the closed messages that need judging again out of the tables, and returns them, or None without any.
     `steps` are the batch's, new or not, and `late` the times of late files."""
-    is_new = "coalesce(is_new, false)"
-    old = steps.where(f"address != '' AND address < '{text_of(first_at(max(then.settled_ms, 0) + 1))}'")
-    wanted = aggregate(old, ["address"], f"min({is_new}) AS is_unknown").where("is_unknown").select("address")
+    wanted = select_unknown(steps, then)
     if changed:
         found = tables.read("findings", to_spark(FINDINGS), tables.list_partitions("messages"))
         found = found.where(f"({IS_NOTABLE} OR cause != '') AND found_ms >= {min(changed)[0] - HOUR_MS}")

@@ -8,26 +8,21 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
 
 import msgspec
-from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
 
 from cqs.statement import Statement, Status
 from spark_jobs.checks.accounts import Period
-from spark_jobs.checks.figures import GROUPS, HOUR_MS, PERCENTILES, Grouping, add_up, divide, summarize
+from spark_jobs.checks.figures import HOUR_MS, PERCENTILES
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.statement import DAY_MS, build_statement, format_minute
 from spark_jobs.checks.verdict import Verdict, decide_verdict
 from spark_jobs.common import files
-from spark_jobs.common.staging import collect_all, materialize, union_all
 from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.integrity import check_integrity
 from spark_jobs.journal.tables import QUEUE
-from spark_jobs.stream import state
-from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
-from spark_jobs.stream.state import COUNTS, IS_SHARE
+from spark_jobs.stream.checkpoint import StateMetadata
+from spark_jobs.stream.totals import COUNTS
 
 
 def format_gauges(series: Mapping[str, Sequence[tuple[Mapping[str, str], float]]]) -> str:
@@ -46,7 +41,7 @@ def _escaped(text: str) -> str:
 
 
 FIGURES, METRICS = "figures.json", "cqs_audit.prom"
-QUEUES_SHOWN, CAUSES_SHOWN = 1_000, 20
+CAUSES_SHOWN = 20
 _GAUGES = {
     **{name: name for name in COUNTS if name not in ("waiting", "latency_sum")},
     **{name: name for name in ("duplicate_rate", "out_of_order", "displacement")},
@@ -54,44 +49,6 @@ _GAUGES = {
     **{name: f"latency_{name}_ms" for name in PERCENTILES},
 }
 """The figures of each queue in Prometheus: figure and metric name."""
-_ORDER = (
-    divide("placed - in_order", "placed", "out_of_order"),
-    divide("displaced", "placed - overtaken", "displacement"),
-)
-_RATES = (
-    divide("duplicates", "acknowledged", "duplicate_rate"),
-    *_ORDER,
-    "latency_sum / nullif(received, 0) AS latency_mean",
-)
-_GROUPINGS = {
-    "queues": Grouping(QUEUE, f"NOT {IS_SHARE}"),
-    "tenants": Grouping(GROUPS["tenants"], "tenant IS NOT NULL"),
-    "runs": Grouping(GROUPS["runs"], "run IS NOT NULL"),
-    "latencies": Grouping(["from_ms"], f"NOT {IS_SHARE} AND messages > 0"),
-}
-
-
-def collect_figures(here: StateDirectory, begun: DataFrame) -> dict[str, Any]:
-    """Returns the figures of the state's totals together with `begun`, the counts of messages that are still open."""
-    closed = here.read("totals", state.TOTALS)
-    counts = state.with_labels(union_all(closed, here.read("latencies", state.LATENCIES), begun))
-    sums = materialize(summarize(counts, _GROUPINGS, COUNTS), f"{here.output}/stage/figures")
-    of = {name: sums.where(f"grouping = '{name}'") for name in _GROUPINGS}
-    rows = collect_all(
-        **{name: _select_shown(of[name], name) for name in GROUPS},
-        latencies=of["latencies"].select("from_ms", "messages", *PERCENTILES).orderBy("from_ms").limit(QUEUES_SHOWN),
-        totals=of["queues"].selectExpr(*add_up(COUNTS)).selectExpr("*", *_ORDER),
-        shares=closed.selectExpr(f"count_if({IS_SHARE}) >= {state.SHARES_MAX} AS forgets_small_groups"),
-    )
-    return {**rows.pop("shares")[0], **rows, "totals": rows["totals"][0]}
-
-
-def _select_shown(groups: DataFrame, name: str) -> DataFrame:
-    """Selects the groups with losses, and then the largest."""
-    counts = [count for count in COUNTS if name == "queues" or count not in state.OF_QUEUES_ONLY]
-    rows = groups.selectExpr(*GROUPS[name], *counts, "latency_max", *_RATES, *PERCENTILES)
-    first = F.expr("lost = 0"), F.expr("perhaps_ended = 0"), F.desc("acknowledged")
-    return rows.orderBy(*first, *GROUPS[name]).limit(QUEUES_SHOWN)
 
 
 def find_period(now: StateMetadata, delays: Delays) -> Period:

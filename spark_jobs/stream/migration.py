@@ -3,6 +3,8 @@
 Versions 1 to 3 kept their offset (the list of files read) apart, in Spark's checkpoint or in OFFSETS, and had no
 windows (the counts by minute of sending). The messages that they had closed stay in the totals, but are in no window
 and can't be corrected. Nothing old is changed before the first new state is complete.
+
+Versions 1 to 4 had a table for each kind of count, where the state now has the one table `counts`.
 """
 
 from __future__ import annotations
@@ -17,21 +19,29 @@ from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import EventName
 from cqs.statement import Status
+from spark_jobs.checks import accounts
 from spark_jobs.checks.evidence import CLOCKS, MISSING_NODE, Doubt
 from spark_jobs.checks.figures import KINDS, add_up
 from spark_jobs.checks.findings import LOSSES, Kind
 from spark_jobs.checks.statement import Ledger
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
-from spark_jobs.common.staging import local_frame, union_all
+from spark_jobs.common.staging import local_frame, read_parquet, to_spark, union_all
 from spark_jobs.journal.coverage import list_gaps
 from spark_jobs.journal.tables import QUEUE, STEPS
-from spark_jobs.stream import state
-from spark_jobs.stream.checkpoint import METADATA, VERSION, StateDirectory, StateMetadata, list_batches
+from spark_jobs.stream import entries
+from spark_jobs.stream.checkpoint import METADATA, StateDirectory, StateMetadata, list_batches
+from spark_jobs.stream.entries import ENTRIES, IS_SHARE, Entry
 from spark_jobs.stream.figures import FIGURES
 from spark_jobs.stream.source import Offset
+from spark_jobs.stream.totals import COUNTS
 
 OFFSETS, CHECKPOINT = "offsets", "checkpoint"
+_QUEUE = "account string, queue string, uid long"
+_TOTALS = ", ".join([_QUEUE, *(f"{name} long" for name in (*COUNTS, "latency_max"))])
+_LATENCIES = f"{_QUEUE}, from_ms long, latency_ms long, messages long"
+_PENDING = f"{_QUEUE}, shard long, sequence long, address string, first_place long, first_received_ms long"
+_FLOORS = "uid long, shard long, floor struct<sequence: long, address: string>"
 
 
 def open_state(spark: SparkSession, output: str, delay_ms: int) -> tuple[StateDirectory, StateMetadata]:
@@ -40,7 +50,7 @@ def open_state(spark: SparkSession, output: str, delay_ms: int) -> tuple[StateDi
     latest = next((one for one in states if files.exists(f"{one.folder}/{METADATA}")), None)
     committed = list_batches(f"{output}/{OFFSETS}") or list_batches(f"{output}/{CHECKPOINT}/commits")
     try:
-        if latest and (stored := latest.read_json())["version"] == VERSION:
+        if latest and (stored := latest.read_json())["version"] >= 4:
             return latest, msgspec.convert(stored, StateMetadata, str_keys=True)
         if committed:
             return (old := StateDirectory(spark, output, committed[0])), _migrate(old, delay_ms)
@@ -54,7 +64,7 @@ def open_state(spark: SparkSession, output: str, delay_ms: int) -> tuple[StateDi
 def read_steps(directory: StateDirectory, version: int) -> DataFrame:
     """Reads the steps of open messages and of queues. Version 1 kept those of queues and of repeated sends apart."""
     if version > 1:
-        return union_all(directory.read("open", STEPS), directory.read("queues", STEPS))
+        return read_parquet(directory.spark, STEPS, directory.locate("open"), directory.locate("queues"))
     gone = directory.read_json()["gone"].items()
     ends = [(int(uid), EventName.PURGED.value, below, at_ms) for uid, (below, at_ms, _) in gone if at_ms]
     ends += [(int(uid), EventName.QUEUE_DELETED.value, 0, at_ms) for uid, (_, _, at_ms) in gone if at_ms]
@@ -67,6 +77,22 @@ def read_steps(directory: StateDirectory, version: int) -> DataFrame:
         answered.selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DEDUPLICATED}' AS event"),
         answered.where("is_doubtful").selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DOUBTFUL}' AS event"),
     )
+
+
+def read_counts(directory: StateDirectory, version: int) -> DataFrame:
+    """Reads the totals, the windows of open messages and the state of the order, as entries."""
+    if version >= 5:
+        return directory.read("counts", to_spark(ENTRIES))
+    totals, windows = directory.read("totals", _TOTALS), directory.read("windows", to_spark(accounts.WINDOWS))
+    floors = directory.read("floors", _FLOORS).fillna(0, ["shard"]).join(totals.select(QUEUE), "uid")
+    converted = union_all(
+        entries.select(totals, Entry.TOTALS, *COUNTS, "latency_max"),
+        entries.select(directory.read("latencies", _LATENCIES), Entry.TOTALS, "from_ms", "latency_ms", "messages"),
+        entries.select(windows.fillna(0), Entry.EARLIER_WINDOW, "window_ms", *accounts.COUNTS),
+        entries.select(floors, Entry.FLOOR, "shard", "floor.sequence AS sequence", "floor.address AS address"),
+        directory.read("pending", _PENDING).fillna(0, ["shard"]).selectExpr("*", f"'{Entry.PLACED}' AS kind"),
+    )
+    return converted.where("queue IS NOT NULL")
 
 
 def _migrate(old: StateDirectory, delay_ms: int) -> StateMetadata:
@@ -87,13 +113,11 @@ def _migrate(old: StateDirectory, delay_ms: int) -> StateMetadata:
 def _convert_totals(old: StateDirectory, then: StateMetadata, certain: dict[str, int]) -> Ledger:
     """Converts the totals of an old state to a ledger. A wrong delivery stays a violation if it was `certain`, or if
     nothing was ever in doubt."""
-    [closed] = (
-        old.read("totals", state.TOTALS).where(f"NOT {state.IS_SHARE}").selectExpr(*add_up(state.COUNTS)).collect()
-    )
+    [closed] = old.read("totals", _TOTALS).where(f"NOT {IS_SHARE}").selectExpr(*add_up(COUNTS)).collect()
     counts = {"sent": closed.acknowledged, "duplicates": closed.duplicates, "lost": 0, "violations": 0, "undecided": 0}
     tallies: list[dict[str, Any]] = []
     for name, kind in KINDS.items():
-        found = closed[name] if name in state.COUNTS and kind is not Kind.LOST_TO_POP else 0
+        found = closed[name] if name in COUNTS and kind is not Kind.LOST_TO_POP else 0
         is_doubted = (
             kind in (Kind.PERHAPS_ENDED, Kind.NEVER_STORED) or then.list_doubts() or then.late_lines or then.skew_ms
         )

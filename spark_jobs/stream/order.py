@@ -16,89 +16,117 @@ order, by an unknown displacement. So the state is what was received within two 
 
 from __future__ import annotations
 
+from array import array
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import groupby
+from operator import attrgetter
+from tempfile import SpooledTemporaryFile
+from typing import Any, NamedTuple
 
-from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
 
-from spark_jobs.checks.figures import IS_WAITING
-from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
-from spark_jobs.common.staging import aggregate, materialize, partition_by, union_all
-from spark_jobs.journal.tables import QUEUE
+from spark_jobs.checks.order import PatienceSort
 
-_SENT = f"struct({', '.join(ORDER_SENT)})"
-_COLUMNS = [*QUEUE, "shard", *ORDER_SENT, "first_place", "first_received_ms"]
-PENDING = (
-    "account string, queue string, uid long, shard long, sequence long, address string, first_place long, "
-    "first_received_ms long"
-)
-"""The schema of the received messages that are not counted yet."""
-FLOORS = "uid long, shard long, floor struct<sequence: long, address: string>"
-"""The schema of each shard's floor, which is its last counted message in the order of sends."""
+Floor = tuple[int, str]
+"""The sequence number and address of a shard's last counted message, in the order of sends."""
+_BYTES_IN_MEMORY = 16 << 20
+_LAST = (1 << 63) - 1
+_Numbers = NDArray[np.integer[Any]]
+
+
+class Placed(NamedTuple):
+    """Describes a message by what decides its two places. The last two fields are None while it waits."""
+
+    shard: int
+    sequence: int
+    address: str
+    first_place: int | None
+    first_received_ms: int | None
 
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """Holds the time up to which everything has arrived, for the batch before and for this one, and the delay before
-    counting is forced."""
+    """Holds the time up to which everything has arrived, and the delay before counting is forced."""
 
-    before_ms: int
     settled_ms: int
     delay_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
-    """Holds one batch's measurement of order. `totals` are by queue and by `is_closed`, which means final. `pending`
-    and `floors` go into the next state."""
+class Order:
+    """Measures the order of one queue in one batch. It raises the `floors` of its shards, and adds final counts to
+    `closed` and the others to `still_open`."""
 
-    totals: DataFrame
-    pending: DataFrame
-    floors: DataFrame
+    marks: Marks
+    floors: dict[int, Floor]
+    closed: Counter[str]
+    still_open: Counter[str]
+
+    def advance(self, messages: Iterable[Placed]) -> Iterator[Placed]:
+        """Counts the messages, which are sorted by their first three fields, and yields those that stay pending."""
+        for shard, own in groupby(messages, attrgetter("shard")):
+            once = (next(same) for _, same in groupby(own, attrgetter("address")))
+            yield from self._advance_shard(shard, self._drop_overtaken(once, self.floors.get(shard)))
+
+    def _drop_overtaken(self, messages: Iterable[Placed], floor: Floor | None) -> Iterator[Placed]:
+        """Counts the received messages below the floor. Yields those above it, and the first that waits there."""
+        has_waiting = False
+        for one in messages:
+            if floor and (one.sequence, one.address) <= floor:
+                if one.first_received_ms is not None:
+                    counts = self.closed if one.first_received_ms <= self.marks.settled_ms else self.still_open
+                    counts.update(placed=1, overtaken=1)
+            elif one.first_received_ms is not None:
+                yield one
+            elif not has_waiting:
+                has_waiting = True
+                yield one
+
+    def _advance_shard(self, shard: int, messages: Iterable[Placed]) -> Iterator[Placed]:
+        """Only numbers are held in memory, since a shard may have millions of messages in a batch."""
+        places, times = array("q"), array("q")
+        with SpooledTemporaryFile(_BYTES_IN_MEMORY) as lines:
+            for one in messages:
+                places.append(_LAST if one.first_place is None else one.first_place)
+                times.append(_LAST if one.first_received_ms is None else one.first_received_ms)
+                lines.write(msgspec.json.encode(one) + b"\n")
+            received_ms = np.asarray(times)
+            sent = np.lexsort((received_ms, np.asarray(places)))
+            final, rest = np.split(sent, [_find_cut(sent, received_ms[sent], self.marks)])
+            self.closed.update(_count(final))
+            self.still_open.update(_count(rest[received_ms[rest] != _LAST]))
+            is_pending, last = received_ms <= self.marks.settled_ms, int(final.max(initial=-1))
+            is_pending[final] = False
+            lines.seek(0)
+            for place, line in enumerate(lines):
+                if is_pending[place]:
+                    yield Placed(*msgspec.json.decode(line))
+                elif place == last:
+                    highest = Placed(*msgspec.json.decode(line))
+                    self.floors[shard] = highest.sequence, highest.address
 
 
-def advance_order(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks, stage: str) -> Part:
-    """Measures the order of the receives that are not counted yet, and closes the part that is final. `messages`: all
-    that were open; `stage` is a directory for intermediate files."""
-    split = materialize(_split(_select_rows(pending, floors, messages, marks), marks), stage)
-    ahead, by = split.where("NOT is_late"), [*QUEUE, "is_closed"]
-    counted = count_order(rank_messages(ahead, [*SHARD, "is_closed"], ORDER_SENT, ORDER_RECEIVED), by)
-    overtaken = aggregate(split.where("is_late"), by, "count(*) AS placed", "count(*) AS overtaken")
-    left = ahead.where(f"NOT is_closed AND first_received_ms <= {marks.settled_ms}").select(_COLUMNS)
-    reached = union_all(floors, ahead.where("is_closed").selectExpr(*SHARD, f"{_SENT} AS floor"))
-    return Part(union_all(counted, overtaken), left, aggregate(reached, SHARD, "max(floor) AS floor"))
+def _find_cut(sent: _Numbers, received_ms: _Numbers, marks: Marks) -> int:
+    """Returns how many receives are final, given the sent places and times of all in the order of receives."""
+    is_settled = np.logical_and.accumulate(received_ms <= marks.settled_ms)
+
+    def count_until_last(is_met: NDArray[np.bool_]) -> int:
+        return int(np.flatnonzero(is_settled & is_met).max(initial=-1)) + 1
+
+    apart = count_until_last(np.maximum.accumulate(sent) == np.arange(len(sent)))
+    old, too_old = (count_until_last(received_ms <= marks.settled_ms - delays * marks.delay_ms) for delays in (1, 2))
+    return old if too_old > apart else apart
 
 
-def _select_rows(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks) -> DataFrame:
-    """Selects what was received and is not counted, and of each shard the first waiting message, which has no time of a
-    receive. `is_late`: a later one is counted already."""
-    is_new = f"{IS_PLACED} AND first_received_ms > {marks.before_ms}"
-    own = messages.where(f"{is_new} OR {IS_WAITING} AND NOT is_pool AND NOT is_passed").select(_COLUMNS)
-    known = union_all(pending, own).join(F.broadcast(floors), SHARD, "left")
-    rows = known.selectExpr(*_COLUMNS, f"coalesce({_SENT} <= floor, false) AS is_late")
-    waits = aggregate(
-        rows.where("first_received_ms IS NULL AND NOT is_late"), [*QUEUE, "shard"], f"min({_SENT}) AS first"
-    )
-    first = waits.selectExpr(*QUEUE, "shard", "first.*", "false AS is_late")
-    both = union_all(rows.where("first_received_ms IS NOT NULL"), first)
-    return partition_by(both, *SHARD).dropDuplicates([*SHARD, "address"])
-
-
-def _split(rows: DataFrame, marks: Marks) -> DataFrame:
-    """Returns the received rows, with `is_closed` for those that are counted now."""
-    ranked = rank_messages(rows, [*SHARD, "is_late"], ORDER_SENT, ["first_received_ms IS NULL", *ORDER_RECEIVED])
-    shard = f"PARTITION BY {', '.join(SHARD)}, is_late"
-    is_settled = f"coalesce(first_received_ms <= {marks.settled_ms}, false)"
-    so_far = ranked.selectExpr(
-        "*",
-        f"min({is_settled}) OVER ({shard} ORDER BY received) AS is_inside",
-        f"max(sent) OVER ({shard} ORDER BY received) = received AS is_apart",
-    )
-
-    def last(condition: str) -> str:
-        return f"max(if(is_inside AND {condition}, received, -1)) OVER ({shard})"
-
-    old, too_old = (last(f"first_received_ms <= {marks.settled_ms - delays * marks.delay_ms}") for delays in (1, 2))
-    cut = f"if({too_old} > {last('is_apart')}, {old}, {last('is_apart')})"
-    closed = so_far.selectExpr(*_COLUMNS, "is_late", f"if(is_late, {is_settled}, received <= {cut}) AS is_closed")
-    return closed.where("first_received_ms IS NOT NULL")
+def _count(sent: _Numbers) -> dict[str, int]:
+    """Returns the counts of one part, given its sent places in the order of receives."""
+    if not len(sent):
+        return {}
+    piles = PatienceSort()
+    piles.add(map(int, sent))
+    displaced = int(np.abs(np.argsort(sent) - np.arange(len(sent))).sum())
+    return {"placed": len(sent), "in_order": len(piles), "displaced": displaced}

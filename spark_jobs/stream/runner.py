@@ -11,8 +11,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from time import sleep, time
 
-from pyspark.sql import SparkSession
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F
 
+from cqs.events import EventName
 from cqs.statement import WINDOW_MS
 from spark_jobs.checks.evidence import LOGGED_LATE_MS
 from spark_jobs.checks.statement import DAY_MS
@@ -27,14 +29,15 @@ from spark_jobs.journal.compaction import Compacted, compact, summarize_files
 from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.files import find_abandoned_files
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, select_unread
-from spark_jobs.journal.tables import DEFAULTS, select_steps
-from spark_jobs.stream import backlog, state
+from spark_jobs.journal.tables import CENSUS, DEFAULTS, event_in, select_steps
+from spark_jobs.stream import backlog
 from spark_jobs.stream.batch import Batch
 from spark_jobs.stream.checkpoint import VERSION, StateMetadata, list_batches
+from spark_jobs.stream.compaction import compact_hours
 from spark_jobs.stream.figures import publish
 from spark_jobs.stream.migration import open_state
 from spark_jobs.stream.source import Listing, list_archive, list_directories
-from spark_jobs.stream.tables import TableChanges
+from spark_jobs.stream.tables import TableChanges, create_tables
 
 KEEP_MS = 3 * DAY_MS
 POLL_S = 10
@@ -67,6 +70,7 @@ class Stream:
         self._idle: dict[str, FileSummary] = {}
         """The files without activity that were read since the last batch, by URL."""
         self._last_logged = self._kept_hour = ""
+        create_tables(output)
         if self._stored.figures:
             self._finish_batch()
 
@@ -142,11 +146,14 @@ class Stream:
             write_parquet(read.bad, f"{tables.new}/bad_lines/batch={here.number}")
         new, clock_ms = select_unread(then.files, read.summaries), _read_clock_ms()
         late = [(one.first_ms, one.active_ms) for one in new if one.active_ms and one.first_ms <= then.settled_ms]
-        steps = state.clamp_times(select_steps(read.events.fillna(DEFAULTS)), clock_ms, delays.limit_ms(clock_ms))
+        steps = _clamp_times(select_steps(read.events.fillna(DEFAULTS)), clock_ms, delays.limit_ms(clock_ms))
         batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables)
         now = batch.run(
             steps, late, lambda old: fit_session(self._spark, self._job, old + sum(one.lines for one in new))
         )
+        if then.compacted_hour != (hour := name_hour(then.settled_ms)):
+            is_done = compact_hours(tables, then.settled_ms, f"{stage}/merged")
+            now = replace(now, compacted_hour=hour if is_done else "", replaced=tables.replaced)
         risen = {
             name: clock_ms if count > then.ledger.count(name) else then.risen_ms.get(name, 0)
             for name in ("lost", "violations")
@@ -194,6 +201,14 @@ class Stream:
         if text != self._last_logged:
             sys.stderr.write(f"audit: {text}\n")
         self._last_logged = text
+
+
+def _clamp_times(steps: DataFrame, clock_ms: int, limit_ms: int) -> DataFrame:
+    """Corrects the steps that are dated in the future. A step that is dated after the limit gets the time at which it
+    is read, or it would not settle. Such a record of what is stored is left out, since it would cover messages that
+    are not sent yet."""
+    kept = steps.where(f"at_ms <= {limit_ms} OR NOT {event_in(EventName.ALIVE, CENSUS)}")
+    return kept.withColumn("at_ms", F.expr(f"if(at_ms > {limit_ms}, {clock_ms}, at_ms)"))
 
 
 def _check_version(read: Compacted, *, is_first: bool) -> None:

@@ -9,18 +9,47 @@ complete state changes the tables, in steps that may be repeated, so a crash nei
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql.types import StructType
 
+from spark_jobs.checks.accounts import WINDOW, WINDOWS
 from spark_jobs.checks.figures import HOUR_MS
+from spark_jobs.checks.findings import COLUMNS, FINDINGS
+from spark_jobs.checks.messages import add_steps
 from spark_jobs.common import files
+from spark_jobs.common.parquet import NO_HOUR, TIMESTAMP, add_timestamps, write_table
 from spark_jobs.common.staging import hour_of, name_hour, read_parquet, write_hours
+from spark_jobs.journal.tables import EVENTS, to_arrow
 
-TABLES = ("events", "messages", "findings", "verdicts", "lost", "bad_lines")
+SCHEMAS = {
+    "events": add_timestamps(EVENTS, "time"),
+    "messages": add_timestamps(
+        pa.schema(one for one in add_steps() if one.name != "timeline"),
+        *("window_start", "sent_at", "first_received_at", "ended_at"),
+    ),
+    "findings": pa.schema([*FINDINGS, ("time", TIMESTAMP), ("window_start", TIMESTAMP)]),
+    "verdicts": add_timestamps(WINDOWS.insert(len(WINDOW), pa.field("verdict", pa.string())), "window_start"),
+    "lost": pa.schema(FINDINGS.field(name) for name in (*COLUMNS, "message_id") if name != "amount"),
+    "bad_lines": to_arrow({"path": str, "text": str}),
+}
+TABLES = tuple(SCHEMAS)
+_BY_BATCH = ("lost", "bad_lines")
+_CLOSED_HOUR = re.compile(r"\.(\d{4}-\d\d-\d\d-\d\d)\.parquet$")
+
+
+def create_tables(output: str) -> None:
+    """Gives each table an empty file, so that it can be queried before it has a row. Spark takes a table's columns from
+    its first file, which is this one, so they are the present ones after an upgrade too. Idempotent."""
+    for table, schema in SCHEMAS.items():
+        partition = "batch=-1" if table in _BY_BATCH else NO_HOUR
+        written = write_table(f"{output}/stage", schema.empty_table())
+        files.move(written, f"{output}/{table}/{partition}/part-00000-empty.parquet")
 
 
 @dataclass(slots=True)
@@ -50,13 +79,16 @@ class TableChanges:
     def read_files(self, schema: StructType, names: Iterable[str]) -> DataFrame:
         return read_parquet(self.spark, schema, *(f"{self.output}/{name}" for name in names))
 
-    def give_up_partitions(self, table: str, partitions: Iterable[str]) -> None:
-        """Marks all files of these partitions as replaced."""
-        self.replaced += [name for one in partitions for name in _list(self.output, f"{table}/{one}")]
+    def give_up_partition(self, table: str, partition: str) -> None:
+        """Marks all files of the partition as replaced."""
+        self.replaced += _list(self.output, f"{table}/{partition}")
 
-    def append(self, table: str, rows: DataFrame) -> list[str]:
-        """Adds the rows to the hours of their windows, and returns all new files of the table."""
+    def append(self, table: str, rows: DataFrame) -> None:
+        """Adds the rows to the hours of their windows."""
         write_hours(rows, f"{self.new}/{table}", hour_of("window_ms"))
+
+    def list_new(self, table: str) -> list[str]:
+        """Lists the files that the batch has added to the table so far."""
         return _list(self.new, f"{table}/*")
 
     def list_partitions(self, table: str, from_ms: int = 0, until_ms: int = 1 << 42) -> set[str]:
@@ -69,8 +101,9 @@ class TableChanges:
         after the hour in which they were closed. Idempotent."""
         files.remove(*(f"{self.output}/{name}" for name in self.replaced))
         for name in _list(self.new, "*/*"):
-            closed = f".{name_hour(settled_ms)}" if name.startswith("messages/") else ""
-            files.move(f"{self.new}/{name}", f"{self.output}/{name.removesuffix('.parquet')}{closed}.parquet")
+            is_closed_now = name.startswith("messages/") and not parse_closed_hour(name)
+            target = add_closed_hour(name, name_hour(settled_ms)) if is_closed_now else name
+            files.move(f"{self.new}/{name}", f"{self.output}/{target}")
         files.remove(self.new)
 
     def expire(self, kept_ms: int) -> None:
@@ -78,12 +111,22 @@ class TableChanges:
         files.remove(*(f"{self.output}/events/{hour}" for hour in self.list_partitions("events", 0, kept_ms - HOUR_MS)))
         for hour in self.list_partitions("messages", 0, kept_ms - HOUR_MS):
             names = _list(self.output, f"messages/{hour}")
-            old = [name for name in names if name.split(".")[-2] < name_hour(kept_ms)]
+            old = [name for name in names if "" < parse_closed_hour(name) < name_hour(kept_ms)]
             files.remove(*(f"{self.output}/{name}" for name in ([f"messages/{hour}"] if old == names else old)))
 
 
 def name_partition(time_ms: int) -> str:
     return f"hour={name_hour(time_ms)}"
+
+
+def add_closed_hour(name: str, hour: str) -> str:
+    """Returns the name of a file with the hour in which its messages were closed, unless that is ""."""
+    return f"{name.removesuffix('.parquet')}.{hour}.parquet" if hour else name
+
+
+def parse_closed_hour(name: str) -> str:
+    """Returns the hour in the name of a file of messages, or "" for any other file."""
+    return match[1] if (match := _CLOSED_HOUR.search(name)) else ""
 
 
 def _list(root: str, partitions: str) -> list[str]:

@@ -13,7 +13,7 @@ from cqs.ids import ms_of, text_of
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
 from spark_jobs.journal.coverage import Delays
-from spark_jobs.stream.checkpoint import StateDirectory
+from spark_jobs.stream.checkpoint import VERSION, StateDirectory
 from spark_jobs.stream.runner import Options, Stream
 from tests.spark.at_random import QUEUES, AtRandom
 from tests.spark.running import Running
@@ -253,7 +253,7 @@ def test_crash_of_the_stream_neither_loses_nor_doubles_a_row(servers, monkeypatc
         raise KeyboardInterrupt
 
     def move_some(source, target, move=files.move):
-        crash() if "/out/messages/" in target else move(source, target)
+        crash() if "/out/messages/hour=2" in target else move(source, target)
 
     for failing in ((StateDirectory, "write_metadata", crash), (files, "move", move_some)):
         with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
@@ -265,7 +265,7 @@ def test_crash_of_the_stream_neither_loses_nor_doubles_a_row(servers, monkeypatc
     with pytest.raises(JobError, match="has read a journal_url"):
         Stream(servers.spark, str(servers.output), Options([servers.url], Delays(0)))
     metadata = servers.output / "states/1/memory.json"
-    for text in (metadata.read_text().replace('"version":4', '"version":5'), "[]", "", None):
+    for text in (metadata.read_text().replace(f'"version":{VERSION}', '"version":99'), "[]", "", None):
         metadata.unlink() if text is None else metadata.write_text(text)
         with pytest.raises(JobError, match="name a new --output"):
             servers.stream()
@@ -290,7 +290,7 @@ def test_old_hours_go_and_so_does_a_doubt_but_the_record_stays(servers):
     state, statement = servers.stream(keep_ms=1)
 
     assert (state, statement.undecided, judge_window(statement, unsent)) == ("proven", 1, "unproven")
-    hours = {name: len(list((servers.output / name).iterdir())) for name in ("events", "messages", "verdicts")}
+    hours = {name: len(list((servers.output / name).glob("hour=2*"))) for name in ("events", "messages", "verdicts")}
     assert hours == {"events": 1, "messages": 1, "verdicts": 2}
 
     find_file()  # Its send comes when its delete is forgotten.

@@ -3,23 +3,15 @@
 from __future__ import annotations
 
 import random
-from pathlib import Path
+from collections import Counter
 
 import pytest
-from pyspark.sql import DataFrame, SparkSession
 
-from spark_jobs.common.staging import write_parquet
-from spark_jobs.stream.order import FLOORS, PENDING, Marks, advance_order
+from spark_jobs.stream.order import Marks, Order, Placed
 from tests.spark.oracle import order
-
-pytestmark = pytest.mark.extended
 
 COUNT = 40
 STEP_MS = 1_000
-SCHEMA = (
-    "account string, queue string, uid long, shard long, sequence long, address string, is_known boolean, "
-    "deliveries long, fate string, first_place long, first_received_ms long, is_pool boolean, is_passed boolean"
-)
 
 
 def orders() -> dict[str, list[int]]:
@@ -34,39 +26,31 @@ def orders() -> dict[str, list[int]]:
     }
 
 
-def lives_at(spark: SparkSession, until_ms: int) -> DataFrame:
-    rows = []
-    for uid, (name, received) in enumerate(orders().items()):
-        for place, sent in enumerate(received):
-            at_ms = (place + 1) * STEP_MS
-            told = (1, "deleted", 10 + place, at_ms) if at_ms <= until_ms else (0, "", None, None)
-            rows.append(("a", name, uid, 0, 0, f"{sent:04}", True, *told, False, False))
-    return spark.createDataFrame(rows, SCHEMA)
+def list_new(received: list[int], since_ms: int, until_ms: int) -> list[Placed]:
+    """The messages that were received in that time, or still wait at its end."""
+    return [
+        Placed(0, 0, f"{sent:04}", *((10 + place, at_ms) if at_ms <= until_ms else (None, None)))
+        for place, sent in enumerate(received)
+        if (at_ms := (place + 1) * STEP_MS) > since_ms
+    ]
 
 
-def streamed(spark: SparkSession, folder: Path, delay_ms: int) -> tuple[dict[str, dict[str, int]], list[int]]:
+def streamed(delay_ms: int) -> tuple[dict[str, Counter[str]], list[int]]:
     """Returns counts by queue, and how many messages were pending after each batch."""
-    pending, floors = spark.createDataFrame([], PENDING), spark.createDataFrame([], FLOORS)
-    sums: dict[str, dict[str, int]] = {name: {} for name in orders()}
-    before_ms, held = 0, []
-    for number, settled_ms in enumerate((12_000, 24_000, 36_000, 100_000)):
-        marks = Marks(before_ms, settled_ms, delay_ms)
-        part = advance_order(pending, floors, lives_at(spark, settled_ms + 5_000), marks, f"{folder}/{number}-stage")
-        is_last = settled_ms == 100_000
-        for row in (part.totals if is_last else part.totals.where("is_closed")).collect():
-            for name in ("placed", "in_order", "displaced", "overtaken"):
-                sums[row["queue"]][name] = sums[row["queue"]].get(name, 0) + (row[name] or 0)
-        pending, floors = (
-            write_parquet(part.pending, f"{folder}/{number}-p"),
-            write_parquet(part.floors, f"{folder}/{number}-f"),
-        )
-        held.append(pending.count())
-        before_ms = settled_ms
-    return sums, held
+    sums, held = {name: Counter() for name in orders()}, Counter()
+    for name, received in orders().items():
+        pending, floors, before_ms = [], {}, 0
+        for settled_ms in (12_000, 24_000, 36_000, 100_000):
+            measured = Order(Marks(settled_ms, delay_ms), floors, sums[name], Counter())
+            pending = list(measured.advance(sorted(pending + list_new(received, before_ms, settled_ms + 5_000))))
+            assert (measured.closed + measured.still_open)["placed"] == min(COUNT, settled_ms // STEP_MS + 5)
+            held[settled_ms] += len(pending)
+            before_ms = settled_ms
+    return sums, list(held.values())
 
 
-def test_parts_add_up_to_the_whole(spark: SparkSession, tmp_path: Path) -> None:
-    sums, held = streamed(spark, tmp_path, delay_ms=1_000_000)
+def test_parts_add_up_to_the_whole() -> None:
+    sums, held = streamed(delay_ms=1_000_000)
 
     for name, received in orders().items():
         told = sums[name]
@@ -76,8 +60,8 @@ def test_parts_add_up_to_the_whole(spark: SparkSession, tmp_path: Path) -> None:
     assert held[-1] == 0
 
 
-def test_order_that_never_falls_apart_is_counted_in_pieces(spark: SparkSession, tmp_path: Path) -> None:
-    sums, held = streamed(spark, tmp_path, delay_ms=4_000)
+def test_order_that_never_falls_apart_is_counted_in_pieces() -> None:
+    sums, held = streamed(delay_ms=4_000)
 
     for name, received in orders().items():
         told = sums[name]
