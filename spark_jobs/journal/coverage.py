@@ -94,6 +94,8 @@ class Coverage:
     complete_ms: int = 0
     """Every running server has delivered its events until this time."""
     is_running: bool = False
+    was_recorded_ms: int = 0
+    """The `recorded_ms` before the last files."""
     active_ms: int = 0
     """The time of the latest event of any queue, other than an empty receive or a repeated census."""
     forgotten_ms: int = -1
@@ -116,8 +118,10 @@ class Coverage:
 
     @property
     def recorded_ms(self) -> int:
-        """Returns until when the records of what is stored count: an end that came before one is logged by now."""
-        return self.settled_ms - (LOGGED_LATE_MS if self.settled_ms < self.latest_ms else 0)
+        """Returns until when the records of what is stored count: an end that came before one is logged by now. It
+        does not go back when a server starts again, which would take back the losses that were found."""
+        late_ms = LOGGED_LATE_MS if self.settled_ms < self.latest_ms else 0
+        return min(max(self.settled_ms - late_ms, self.was_recorded_ms), self.settled_ms)
 
     @property
     def began_ms(self) -> int:
@@ -189,7 +193,9 @@ def advance(
         file if file.node or file.last_ms else replace(file, first_ms=noticed[0], last_ms=noticed[1]) for file in files
     ]
     now = replace(then, files=condense(files, then.settled_ms - REMEMBERED_MS), latest_ms=latest_ms, faults=faults)
-    now = replace(_note_activity(now, new, clock_ms), named_ms=_note_named_runs(now, new))
+    now = replace(
+        _note_activity(now, new, clock_ms), named_ms=_note_named_runs(now, new), was_recorded_ms=then.recorded_ms
+    )
     now = _move_mark(now, delays, may_wait=bool(then.files))
     now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed, delays.delay_ms))
     now = _settle(replace(now, gaps=list_gaps(now, delays.delay_ms)), delays)
@@ -236,7 +242,12 @@ def rewind(then: C, delays: Delays, clock_ms: int) -> C:
     then = replace(then, latest_ms=clock_ms, mark_ms=mark_ms, settled_ms=mark_ms - delays.skew_ms)
     doubts = [Doubt("clock", CLOCKS, 0, clock_ms), Doubt("node", MISSING_NODE, 0, clock_ms)]
     return replace(
-        then, inferred=doubts, waiting_since_ms=0, active_ms=clock_ms, forgotten_ms=min(then.forgotten_ms, clock_ms)
+        then,
+        inferred=doubts,
+        waiting_since_ms=0,
+        was_recorded_ms=0,
+        active_ms=clock_ms,
+        forgotten_ms=min(then.forgotten_ms, clock_ms),
     )
 
 

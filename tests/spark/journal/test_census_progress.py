@@ -1,5 +1,7 @@
 """How far the censuses have come, by the summaries of real files. Runs without Spark."""
 
+from dataclasses import replace
+
 import msgspec
 
 from cqs.census import build_census, encode_census
@@ -81,3 +83,10 @@ def test_census_that_never_ends_holds_back_the_accounted_time_and_not_the_judged
 
     assert (statement.until_ms, statement.judged_ms) == (0, now_ms)
     assert statement.text.endswith("The census is behind: the events are judged until 1970-01-04 00:00.")
+
+
+def test_the_records_that_counted_when_all_servers_had_stopped_still_do_after_a_start():
+    stopped = Coverage(latest_ms=100_000, settled_ms=100_000)
+    later = advance(stopped, [], Delays(30_000), 105_000, lambda _: [])
+
+    assert replace(later, latest_ms=105_000).recorded_ms == stopped.recorded_ms == 100_000
