@@ -12,9 +12,10 @@ def read_steps(page: str) -> list[tuple[str, str]]:
 
 
 def is_as_shown(printed: str, shown: str) -> bool:
-    """Three dots match any number of lines if they stand alone, and otherwise one word."""
+    """Three dots match any number of lines if they stand alone, and otherwise one word. "[...]" matches several."""
     pattern = "".join(
         r"(?:.*\n)*" if line == "..." else " +".join(map(re.escape, line.split())).replace(r"\.\.\.", r"\S+") + "\n"
         for line in shown.splitlines()
     )
+    pattern = pattern.replace(r"\[\S+\]", ".+")
     return re.fullmatch(pattern, "".join(line.strip() + "\n" for line in printed.splitlines())) is not None
