@@ -13,7 +13,7 @@ from tests.spark.streams import run
         "f086ad4",
         *(
             pytest.param(name, marks=pytest.mark.extended)
-            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32")
+            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5")
         ),
     ],
 )
