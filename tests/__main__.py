@@ -15,6 +15,7 @@ import argparse
 import os
 import re
 import secrets
+import shutil
 import signal
 import subprocess
 import sys
@@ -156,10 +157,14 @@ def _measure(run: Callable[[], Counts], seed: int | None) -> Result:
 
 
 def _run_pytest(arguments: list[str], seed: int | None, title: str = "") -> Counts:
-    with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder, "report.xml")
-        seeded = [] if seed is None else [f"--seed={seed}"]
-        return _run([*_PYTEST, f"--junitxml={report}", *seeded, *arguments], title, report)
+    """Runs pytest with a temporary folder of its own, which stays if a test fails. In pytest's usual one, two runs that
+    end together both delete the files of older runs, and the slower one fails."""
+    folder = Path(tempfile.mkdtemp(prefix="cqs-tests-"))
+    report, seeded = folder / "report.xml", [] if seed is None else [f"--seed={seed}"]
+    counts = _run([*_PYTEST, f"--basetemp={folder}/run", f"--junitxml={report}", *seeded, *arguments], title, report)
+    if not counts.failed:
+        shutil.rmtree(folder, ignore_errors=True)
+    return counts
 
 
 def _run(command: list[str], title: str, report: Path | None = None) -> Counts:

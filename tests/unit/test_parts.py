@@ -102,6 +102,7 @@ class Runner:
 def runner(monkeypatch, capsys, tmp_path):
     runner = Runner(capsys)
     monkeypatch.setattr("tests.__main__._call", runner.call)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr("tests.__main__._fetch_jars", lambda is_all: None)
     monkeypatch.setattr(results, "RECORD", tmp_path / "results.json")
     monkeypatch.setattr(results, "describe_commit", lambda: runner.commit)
