@@ -100,8 +100,8 @@ nodes.
 
 The six million messages had 64 bytes, and went in batches of ten. The one Cassandra node stayed up.
 API nodes were killed {endured[node kills]} times, and Redis {endured[Redis kills]} times.
-The figures above come from the clients' ledger. A killed node loses the end of its journal, so Spark misses the
-duplicates whose first delivery was there, and its verdict is "{endured[verdict]}":
+The figures above come from the clients' ledger. In 0.7.0 a killed node lost the end of its journal, so Spark missed the
+duplicates whose first delivery was there, and its verdict was "{endured[verdict]}":
 
 > {endured[answer]}
 

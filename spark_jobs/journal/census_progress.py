@@ -21,7 +21,7 @@ class CensusProgress:
     """Holds until when all queues were counted, and which censuses were read since the last other event of a queue."""
 
     marks: tuple[tuple[int, int], ...] = ()
-    """The time and the `counted_ms` of the last record that counts, and of later ones."""
+    """The time and the `counted_ms` of the furthest record that counts, and of later ones."""
     busy_ms: int = 0
     """The time of that last other event."""
     known: frozenset[str] = frozenset()
@@ -30,7 +30,7 @@ class CensusProgress:
     def add(self, files: Sequence[FileSummary], recorded_ms: int) -> CensusProgress:
         """Returns the progress after these files. The records until `recorded_ms` count."""
         marks = sorted({*self.marks, *(mark for file in files for mark in file.counted)})
-        past = [mark for mark in marks if mark[0] <= recorded_ms]
+        past = sorted((mark for mark in marks if mark[0] <= recorded_ms), key=lambda mark: mark[1])
         times = [file.active_ms for file in files if file.active_ms and not file.censuses]
         busy_ms = max([self.busy_ms, *times])
         new = frozenset(key for file in files for key, read_ms in file.censuses if read_ms > busy_ms + MINUTE_MS)

@@ -161,6 +161,8 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
         case EventName.ALIVE:
             file.run = max(filter(None, line.get("run", ())), default=file.run)
             file.counted += tuple((max(times), ms) for ms in line.get("counted_ms", ()) if ms)
+            if not file.counted and any(line.get("census", ())):  # Nothing is counted until the first round ends.
+                file.counted = ((0, 0),)
             with suppress(msgspec.DecodeError):  # The file's checksum shows a text that was changed.
                 for runs in filter(None, line.get("runs", ())):
                     file.runs = encode_runs(keep_latest(decode_runs(file.runs) + decode_runs(runs)).values())

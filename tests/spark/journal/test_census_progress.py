@@ -90,3 +90,18 @@ def test_the_records_that_counted_when_all_servers_had_stopped_still_do_after_a_
     later = advance(stopped, [], Delays(30_000), 105_000, lambda _: [])
 
     assert replace(later, latest_ms=105_000).recorded_ms == stopped.recorded_ms == 100_000
+
+
+def test_restarted_server_that_has_counted_nothing_yet_takes_back_no_count():
+    progress = CensusProgress().add([FileSummary("", counted=((61_000, 50_000), (90_000, 1)))], 100_000)
+
+    assert progress.find_counted_ms(100_000) == 50_000
+
+
+def test_nothing_is_counted_until_the_first_round_ends(tmp_path, monkeypatch):
+    rounds = Rounds(tmp_path)
+    monkeypatch.setattr(type(rounds.node), "record_counted", lambda *_: None)
+    rounds.count(rounds.send(rounds.orders, 3))
+    rounds.close()
+
+    assert rounds.coverage.to_evidence(DELAYS).counted_ms == 0
