@@ -6,6 +6,7 @@ are two, and how to use the cluster; it also reports later problems.
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from contextlib import ExitStack
@@ -34,6 +35,8 @@ def main(arguments: list[str]) -> int:
             with signals_held():
                 cluster = Cluster(TWO_DATACENTERS if arguments else ONE_DATACENTER)
                 stack.callback(cluster.stop)
+            for node in cluster.apis if "CQS_JOURNAL" in os.environ else ():  # By default, all have the host's name.
+                node.environment["CQS_JOURNAL_NODE"] = os.environ.get("CQS_JOURNAL_NODE", node.name)
             cluster.start()
             _tell(cluster)
             _watch(cluster)
