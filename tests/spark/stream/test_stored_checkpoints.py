@@ -26,4 +26,9 @@ def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
 
     assert (expected["totals"]["acknowledged"], expected["waiting"]) == (38, 3)
     assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [34, 3, 1]
+    if release in ("version-4", "4d96ef32"):
+        # These claimed the open messages also for the last 70 s, whose records of what waits were not judged yet.
+        old = expected["statement"]
+        text = old["text"].replace("14:54", "14:53")
+        old |= {"judged_ms": old["until_ms"], "until_ms": old["until_ms"] - 70_000, "text": text}
     assert restrict(figures, expected) == expected
