@@ -111,6 +111,8 @@ The consistency hint applies only without Redis. Here, four simulated nodes serv
 
 ## The journal, the audit and the replay
 
+These figures leave out the cost of the journal's intents and censuses.
+
 {costs}
 
 ## Measure it yourself
