@@ -16,6 +16,7 @@ from __future__ import annotations
 import msgspec
 
 from cqs import ids
+from cqs.invocation import Invocation
 
 SEALED_BODY = "\x01"
 """Stands for the body of an encrypted message (`cqs.coherence.sealing`)."""
@@ -68,6 +69,8 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     """How often it was received before it went to the dead-letter queue: SQS counts across queues."""
     earlier_first_ms: int = 0
     """When the first of those earlier receives happened."""
+    invocation: Invocation | None = None
+    """The call that sent it, by which a retry is recognized."""
 
     @property
     def message_id(self) -> str:

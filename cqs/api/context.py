@@ -14,12 +14,14 @@ from cqs.action_table import ACTIONS
 from cqs.api import urls
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
+from cqs.api.invocations import read_invocation
 from cqs.api.producers import name_producer
 from cqs.api.request import Client, Head, Request
 from cqs.api.urls import BaseUrls
 from cqs.changes.log import Actor, Via
 from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
 from cqs.identity import Caller, Mode
+from cqs.invocation import Invocation
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service import queues
 from cqs.service.engine import Engine
@@ -155,6 +157,10 @@ class Context(msgspec.Struct, gc=False):
         except AccessDenied:
             return False
         return True
+
+    def read_invocation(self) -> Invocation | None:
+        """Returns the identity of this call, or None if it has none or retries are not recognized."""
+        return read_invocation(self.request, self.head, self.caller) if self.engine.tuning.is_retry_dedup_on else None
 
     def read_region(self) -> str:
         """Returns the region that the Authorization header is signed for, unverified; "" if it names none."""

@@ -44,6 +44,7 @@ from cqs.api.context import get_queue
 from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
+from cqs.api.invocations import ATTEMPTS, parse_attempt, read_invocation
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.codec import REQUEST_ID
@@ -145,6 +146,8 @@ class Pipeline:
         dispatch any other."""
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
+            return False
+        if parse_attempt(head.get(ATTEMPTS, b"")) > 1:  # A retry may have to wait for its first attempt.
             return False
         try:
             given: Any = operation.decoder.decode(body)
@@ -331,11 +334,15 @@ class Pipeline:
         """Checks and admits a group of sends, and adds it to `joined` or returns the coroutine that serves it alone. A
         request is too small to break the rule for the size of a batch."""
         engine, inputs, request_bytes = self._engine, [], 0
+        needs_invocation = engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
         for call in group.calls:
             request_bytes += len(call.request.body)
             trace_header = find_trace_header(call.head)
-            for entry in _list_entries(call) if group.is_batch else (call.given,):
-                inputs.append(send.check(engine, queue, messages.parse_message(engine, queue, entry, trace_header)))
+            invocation = read_invocation(call.request, call.head, call.caller) if needs_invocation else None
+            for index, entry in enumerate(_list_entries(call)) if group.is_batch else ((0, call.given),):
+                own = invocation.for_entry(index) if invocation and group.is_batch else invocation
+                given = messages.parse_message(engine, queue, entry, trace_header, own)
+                inputs.append(send.check(engine, queue, given))
         is_joinable = send.is_joinable(engine, queue, is_fifo=queue.settings.is_fifo)
         if permit is not None and not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):
             raise _NotJoinable

@@ -13,6 +13,7 @@ import msgspec
 
 from cqs import limits
 from cqs.errors import InvalidMessageContents, InvalidParameterValue, MissingParameter
+from cqs.invocation import Invocation
 from cqs.job_id import is_job_id, remove_job_id
 from cqs.message import Attribute
 from cqs.queue import Settings
@@ -38,6 +39,7 @@ class MessageInput(msgspec.Struct, frozen=True, gc=False):
     dedup_id: str | None = None
     md5: bytes = b""
     """The body's digest, if it is known already."""
+    invocation: Invocation | None = None
 
 
 def size_of(given: MessageInput) -> int:

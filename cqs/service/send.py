@@ -251,6 +251,7 @@ def _build_messages(
             trace_header=given.trace_header,
             group=given.group,
             dedup_id=message_rules.dedup_id_of(given, settings) if settings.is_fifo else None,
+            invocation=given.invocation,
         )
         messages.append(message)
     return messages

@@ -43,12 +43,13 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     failed: list[BatchResultErrorEntry] = []
     parsed: list[SendMessageBatchRequestEntry] = []
     drafts: list[MessageInput] = []
-    trace_header = find_trace_header(context.head)
-    for entry in request.entries:
+    trace_header, invocation = find_trace_header(context.head), context.read_invocation()
+    for index, entry in enumerate(request.entries):
         if queue.settings.is_fifo:
             _require_fifo_ids(entry, queue.settings)
         try:
-            drafts.append(parse_message(context.engine, queue, entry, trace_header))
+            own = invocation and invocation.for_entry(index)
+            drafts.append(parse_message(context.engine, queue, entry, trace_header, own))
             parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))

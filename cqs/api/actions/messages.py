@@ -21,6 +21,7 @@ from cqs.api.context import Context
 from cqs.api.request import HELD, read_held_ms
 from cqs.errors import Overloaded, StoreBehind
 from cqs.identity import Caller
+from cqs.invocation import Invocation
 from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
@@ -61,7 +62,7 @@ SYSTEM_ATTRIBUTES = frozenset(
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Stores one message, and returns its id and digests. Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    message = parse_message(context.engine, queue, request, find_trace_header(context.head))
+    message = parse_message(context.engine, queue, request, find_trace_header(context.head), context.read_invocation())
     sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
     return to_send_result(request, sent)
 
@@ -148,7 +149,11 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
 
 
 def parse_message(
-    engine: Engine, queue: Queue, request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None
+    engine: Engine,
+    queue: Queue,
+    request: SendMessageRequest | SendMessageBatchRequestEntry,
+    trace_header: str | None,
+    invocation: Invocation | None = None,
 ) -> MessageInput:
     """Converts a send, or an entry of a batch, into the service's input. `trace_header` is for a message without one of
     its own. Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
@@ -163,6 +168,7 @@ def parse_message(
         else trace_header,
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
+        invocation=invocation,
     )
 
 

@@ -1,0 +1,27 @@
+"""The identity of one call of an SDK, which stays the same through the call's retries."""
+
+from __future__ import annotations
+
+import msgspec
+
+WINDOW_MS = 300_000
+"""For how long a retry is recognized."""
+KEY_BYTES = 16
+ATTEMPT_MAX = 255
+
+
+class Invocation(msgspec.Struct, frozen=True, gc=False):
+    """Identifies one attempt at a call. `key` is a digest of the call's id, caller, target and content, and `attempt`
+    counts from 1. Equal keys alone prove nothing, since a program may send one id with every call: only a repeat may be
+    answered from another attempt."""
+
+    key: bytes
+    attempt: int = 1
+
+    @property
+    def is_repeat(self) -> bool:
+        return self.attempt > 1
+
+    def for_entry(self, index: int) -> Invocation:
+        """Returns the identity of a batch's entry, by its position in the request."""
+        return Invocation(b"%b%c" % (self.key[:-1], index), self.attempt)
