@@ -17,6 +17,8 @@ class Invocation(msgspec.Struct, frozen=True, gc=False):
 
     key: bytes
     attempt: int = 1
+    origin: int = 0
+    """For a copy of a published message, the address of the publish. It is remembered with the key."""
 
     @property
     def is_repeat(self) -> bool:
