@@ -36,6 +36,19 @@ class EventListener(Protocol):
         """Reports messages that were received together: by one call, or on a standard queue by one receiver's
         concurrent calls. `message` is always set."""
 
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Reports that the retry of a send was answered with these messages, which another attempt has stored."""
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        """Reports, in place of `deleted`, that undelivered messages were deleted because another attempt at their send
+        is stored too. Each is given as its address and that of the copy that stays, which is in the same shard."""
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        """Reports, in place of `received`, that the retry of a receive got the leases of an earlier attempt."""
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
+        """Reports that the retry of a publish was answered with the ids of so many earlier messages."""
+
     def received_nothing(self, queue: Queue) -> None:
         """Reports a receive that returned no message."""
 
@@ -87,7 +100,8 @@ class ConsumerListener(Protocol):
 
 
 class NullListener:
-    """Ignores everything: for tools and tests that need no listener."""
+    """Ignores everything: for tools and tests that need no listener. A subclass hears of a discard as a delete, and of
+    a replayed receive as a receive."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         pass
@@ -101,6 +115,18 @@ class NullListener:
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
+        pass
+
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        pass
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        self.deleted(queue, [address for address, _ in copies])
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        self.received(queue, received, is_from_store=False, receiver_id=receiver_id)
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
         pass
 
     def received_nothing(self, queue: Queue) -> None:
@@ -169,6 +195,22 @@ class CompositeListener:
     ) -> None:
         for tell in self._received:
             tell(queue, received, is_from_store=is_from_store, receiver_id=receiver_id)
+
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        for listener in self._all:
+            listener.send_replayed(queue, addresses)
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        for listener in self._all:
+            listener.discarded(queue, copies)
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        for listener in self._all:
+            listener.receive_replayed(queue, received, receiver_id)
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
+        for listener in self._all:
+            listener.publish_replayed(topic, count)
 
     def received_nothing(self, queue: Queue) -> None:
         for listener in self._all:

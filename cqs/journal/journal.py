@@ -193,6 +193,18 @@ class Journal:
         event = EventName.FROM_STORE if is_from_store else EventName.RECEIVED
         self._put(event, queue, flatten_receives(queue, received, self._has_digests), receiver_id)
 
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        self.deduplicated(queue, addresses)
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        self.deleted(queue, [address for address, _ in copies])
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        self.received(queue, received, is_from_store=False, receiver_id=receiver_id)
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
+        """Records nothing, since the sends of the copies show it."""
+
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
         if self._empty_receives and now_ms - self._empty_since_ms >= NOTHING_MS:

@@ -87,6 +87,10 @@ def _calls(metrics: NodeMetrics) -> Iterator[Family]:
         for code, count in list(stats.failures.items()):
             requests.add_metric((action, code), count)
     yield requests
+    retries = CounterMetricFamily(d.RETRIES.name, d.RETRIES.documentation, labels=d.RETRIES.labels)
+    for action, count in metrics.listener.retries.items():
+        retries.add_metric((action,), count)
+    yield retries
     yield _histogram(d.REQUEST_SECONDS, [((action,), stats.duration) for action, stats in by_action])
 
 

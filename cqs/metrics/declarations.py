@@ -301,6 +301,12 @@ REQUESTS = _declare(
     "API calls by action (none: no known action was named) and error code; ok = success.",
     labels=("action", "code"),
 )
+RETRIES = _declare(
+    "cqs_retries_recognized_total",
+    Kind.COUNTER,
+    "Messages of calls that an SDK repeated, and that took effect once. SendMessage and Publish include batches.",
+    labels=("action",),
+)
 REQUEST_SECONDS = _seconds(
     "request_duration", "From reading a request to having its response; includes long polls.", "action",
     bounds=_CALL_BOUNDS,

@@ -105,6 +105,7 @@ NODE_ATTRIBUTES: tuple[Attribute, ...] = (
 COMPOSITES = {
     "CallStats": "Calls since the start, by action.",
     "CallFailureStats": "Failed calls since the start, by action.",
+    "RecognizedRetries": "Messages of recognized retries since the start, by action.",
 }
 """Attributes of the node bean."""
 HISTOGRAMS = {
@@ -130,6 +131,7 @@ def node_bean(share: Share, facts: Facts) -> Bean:
     attributes: dict[str, Value | Mapping[str, int]] = {one.name: one.read(facts) for one in NODE_ATTRIBUTES}
     attributes["CallStats"] = share.calls
     attributes["CallFailureStats"] = share.failed
+    attributes["RecognizedRetries"] = share.retries
     return Bean({"type": "Node"}, attributes)
 
 

@@ -24,6 +24,8 @@ class MetricsListener:
         self._queues = queues
         self._depths = Depths() if depths is None else depths
         self._by_uid = queues.by_uid
+        self.retries = dict.fromkeys(("SendMessage", "ReceiveMessage", "Publish"), 0)
+        """The messages of recognized retries, by action."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         stats = self._by_uid.get(queue.uid) or self._queues.meet(queue)
@@ -51,6 +53,18 @@ class MetricsListener:
                 stats.waits.record(one.received_ms - (message.visible_ms or arrived_ms))
         if is_from_store:
             stats.from_store += len(received)
+
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        self.retries["SendMessage"] += len(addresses)
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        self.retries["SendMessage"] += len(copies)
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        self.retries["ReceiveMessage"] += len(received)
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
+        self.retries["Publish"] += count
 
     def received_nothing(self, queue: Queue) -> None:
         self._of(queue).empty_receives += 1

@@ -35,6 +35,7 @@ class Share(msgspec.Struct, frozen=True, kw_only=True):
     waiting_in_all: int
     calls: dict[str, int]
     failed: dict[str, int]
+    retries: dict[str, int] = {}
     buckets: dict[str, Buckets] = {}
     """The histograms of each queue since the worker's start, by account and name."""
 
@@ -54,6 +55,7 @@ def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all
         waiting_in_all=waiting_in_all,
         calls={action: stats.ok + failed[action] for action, stats in calls.items()},
         failed=failed,
+        retries=dict(metrics.listener.retries),
         buckets={queue_key(one.account, one.name): [one.waits.counts, one.processing.counts] for one in metrics.queues},
     )
 
@@ -69,6 +71,7 @@ def together(shares: Iterable[Share]) -> Share:
     waiting: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     failed: Counter[str] = Counter()
+    retries: Counter[str] = Counter()
     buckets: dict[str, Buckets] = {}
     in_all = 0
     for share in shares:
@@ -80,9 +83,17 @@ def together(shares: Iterable[Share]) -> Share:
         waiting.update(share.waiting)
         calls.update(share.calls)
         failed.update(share.failed)
+        retries.update(share.retries)
         in_all += share.waiting_in_all
     return Share(
-        node=node, queues=queues, waiting=waiting, waiting_in_all=in_all, calls=calls, failed=failed, buckets=buckets
+        node=node,
+        queues=queues,
+        waiting=waiting,
+        waiting_in_all=in_all,
+        calls=calls,
+        failed=failed,
+        retries=retries,
+        buckets=buckets,
     )
 
 

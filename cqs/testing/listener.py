@@ -22,6 +22,8 @@ class RecordingListener:
         """For each `moved` event: the source queue, the target queue, and the pairs of old address and new message."""
         self.hides: list[tuple[Receipt, int]] = []
         """The arguments of each `hidden`."""
+        self.discards: list[tuple[int, int]] = []
+        """The address of each discarded copy, and that of the one that stayed."""
         self.publishes: list[Published] = []
         self.posts: list[tuple[str, Copy]] = []
         self.begins: list[int] = []
@@ -48,6 +50,19 @@ class RecordingListener:
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
         self._record("received_from_store" if is_from_store else "received", queue, [one.address for one in received])
+
+    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
+        self._record("send_replayed", queue, addresses)
+
+    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
+        self._record("discarded", queue, [address for address, _ in copies])
+        self.discards += copies
+
+    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
+        self._record("receive_replayed", queue, [one.address for one in received])
+
+    def publish_replayed(self, topic: Topic, count: int) -> None:
+        self.heard.append(("publish_replayed", topic.name, (count,)))
 
     def received_nothing(self, queue: Queue) -> None:
         self._record("received_nothing", queue, [])
