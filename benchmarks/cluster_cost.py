@@ -71,6 +71,7 @@ def measure(deployment: Deployment, load: str, seconds: float) -> Figures:
     assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
     rate = mean(result.calls[call].messages_per_s for call in ("send", "receive", "delete"))
     cores = {part: (end[part] - start[part]) / result.seconds for part in start}
+    cores["all"] = sum(cores.values())
     return {"messages/s": rate} | {f"{part} µs": 1e6 * used / rate for part, used in cores.items()}
 
 

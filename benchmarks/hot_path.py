@@ -67,6 +67,8 @@ class Kind(NamedTuple):
 
 KINDS = {"standard": Kind(), "fifo": Kind(is_fifo=True), "pool": Kind(is_pool=True)}
 _UNIQUE = "@" * 12
+_INVOCATION = b"b3a1f2a0-0000-4000-8000-"
+_invocations = itertools.count()
 
 
 def request_of(action: str, keys: Keys | None = None, /, **members: object) -> bytes:
@@ -81,7 +83,7 @@ def request_of(action: str, keys: Keys | None = None, /, **members: object) -> b
         "User-Agent": "Boto3/1.43 md/Botocore#1.43 ua/2.1 os/linux lang/python#3.11",
         "X-Amz-Date": "20261128T000000Z",
         "Authorization": _AUTHORIZATION,
-        "amz-sdk-invocation-id": "b3a1f2a0-0000-0000-0000-000000000000",
+        "amz-sdk-invocation-id": f"{_INVOCATION.decode()}{next(_invocations):012}",
         "amz-sdk-request": "attempt=1",
         "Content-Length": str(len(body)),
     }
@@ -164,6 +166,9 @@ class Client:
             self._ask(self._script.delete(self._handles) if self._handles else self._script.receive)
 
     def _ask(self, request: bytes) -> None:
+        """Makes a new call of the request, with an invocation id of its own."""
+        at = request.index(_INVOCATION) + len(_INVOCATION)
+        request = b"%s%012d%s" % (request[:at], next(_invocations), request[at + 12 :])
         self._loop.call_soon(self._lane.data_received, request)
 
     def is_closing(self) -> bool:

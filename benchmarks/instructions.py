@@ -40,6 +40,7 @@ import tarfile
 import tempfile
 import time
 import urllib.request
+import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -107,8 +108,8 @@ class Clients:
     def send(self) -> None:
         self._sent.append(urls := next(self._urls))
         if self._topic:
-            publish = _build_sns_request("Publish", TopicArn=self._topic, Message=_BODY)
-            self._exchange([publish] * (len(self._links) * self._batch // SUBSCRIBERS))
+            calls = range(len(self._links) * self._batch // SUBSCRIBERS)
+            self._exchange([_build_sns_request("Publish", TopicArn=self._topic, Message=_BODY) for _ in calls])
             return
         describe = _KINDS.get(self._workload, KINDS["standard"]).describe_message
         entries = [[describe(_BODY, str(next(self._numbers))) for _ in range(self._batch)] for _ in self._all]
@@ -183,6 +184,7 @@ class WaitingClients(Clients):
 def _build_sns_request(action: str, **parameters: str) -> bytes:
     body = urlencode({"Action": action, "Version": "2010-03-31", **parameters}).encode()
     head = {"Host": "127.0.0.1:9324", "Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
+    head |= {"amz-sdk-invocation-id": str(uuid.uuid4()), "amz-sdk-request": "attempt=1"}
     head |= {"Content-Length": str(len(body))}
     lines = "".join(f"{name}: {value}\r\n" for name, value in head.items())
     return f"POST / HTTP/1.1\r\n{lines}\r\n".encode() + body

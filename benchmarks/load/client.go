@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"container/heap"
 	"fmt"
 	"syscall"
@@ -26,9 +27,13 @@ type client struct {
 	kind      kind
 	isCalling bool
 	isFresh   bool // no response on this connection yet
-	isRepeat  bool
 	hasLeft   bool
 	wantsRoom bool
+
+	retries      int // of this call
+	refusals     int // of this attempt's connections
+	hops         int // from the client's own node
+	isBackingOff bool
 
 	out     []byte
 	written int
@@ -61,13 +66,16 @@ func (r *reactor) step(c *client) {
 	if c.hasLeft || c.isCalling {
 		return
 	}
+	if c.isBackingOff {
+		r.attempt(c)
+		return
+	}
 	c.out, c.dueAt = c.out[:0], 0
 	switch c.behaviour.next(c, clock()) {
 	case ask:
-		c.isCalling, c.isRepeat, c.written, c.filled = true, false, 0, 0
-		c.reply.reset()
-		c.askedAt = clock()
-		r.flush(c)
+		c.retries = 0
+		r.moveTo(c, 0)
+		r.attempt(c)
 	case nap:
 		heap.Push(&r.sleepers, c)
 	case leave:
@@ -77,6 +85,13 @@ func (r *reactor) step(c *client) {
 			r.living--
 		}
 	}
+}
+
+func (r *reactor) attempt(c *client) {
+	c.isCalling, c.isBackingOff, c.refusals, c.written, c.filled = true, false, 0, 0, 0
+	c.reply.reset()
+	c.askedAt = clock()
+	r.flush(c)
 }
 
 func (r *reactor) flush(c *client) {
@@ -91,6 +106,9 @@ func (r *reactor) flush(c *client) {
 			uintptr(len(c.out)-c.written), syscall.MSG_NOSIGNAL, 0, 0)
 		if errno == syscall.EAGAIN {
 			r.watchRoom(c, true)
+			return
+		}
+		if errno == syscall.ECONNREFUSED && r.skipNode(c) {
 			return
 		}
 		if errno != 0 {
@@ -160,7 +178,12 @@ func (r *reactor) answered(c *client) {
 		r.disconnect(c)
 	}
 	if c.reply.status/100 != 2 {
-		r.faulty(c, fmt.Sprintf("HTTP %d %s", c.reply.status, c.reply.body))
+		why := fmt.Sprintf("HTTP %d %s", c.reply.status, c.reply.body)
+		if c.reply.status >= 500 || bytes.Contains(c.reply.body, []byte("Throttl")) {
+			r.retry(c, why)
+		} else {
+			r.faulty(c, why)
+		}
 		return
 	}
 	messages, err := c.behaviour.answered(c, c.reply.body, now)
@@ -191,19 +214,20 @@ func (r *reactor) faulty(c *client, why string) {
 // retried once, and only the reconnect is counted.
 func (r *reactor) broken(c *client, why string, mayRepeat bool) {
 	wasCalling := c.isCalling
-	mayRepeat = mayRepeat && !c.isFresh && !c.isRepeat && c.filled == 0
+	mayRepeat = mayRepeat && !r.isRetrying && !c.isFresh && c.retries == 0 && c.filled == 0
 	r.disconnect(c)
 	r.tally.reconnects++
 	if !wasCalling {
 		return
 	}
 	if mayRepeat {
-		c.isRepeat, c.written = true, 0
+		c.countAttempt()
+		c.written = 0
 		r.flush(c)
 		return
 	}
 	c.isCalling = false
-	r.faulty(c, why)
+	r.retry(c, why)
 }
 
 // connect does not block: until the connection is established, writes find no room.
@@ -215,7 +239,7 @@ func (r *reactor) connect(c *client) error {
 	syscall.SetsockoptInt(socket, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 	address := r.address
 	if r.portOf != nil {
-		address.Port = r.portOf(c.index)
+		address.Port = r.portOf(c)
 	}
 	if err = syscall.Connect(socket, &address); err != nil && err != syscall.EINPROGRESS {
 		syscall.Close(socket)

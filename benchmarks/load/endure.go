@@ -5,8 +5,9 @@ import "time"
 // endurance is what the clients of the mode endure share.
 type endurance struct {
 	*session
-	activeAt int64 // when a message was last acknowledged or received
-	percent  uint64
+	activeAt   int64 // when a message was last acknowledged or received
+	percent    uint64
+	deliveries deliveries
 }
 
 type progressEvent struct {
@@ -16,13 +17,14 @@ type progressEvent struct {
 
 const endurerPause = int64(100 * time.Millisecond)
 
-// endurer sends while fewer than -backlog messages wait, and otherwise receives and deletes. It outlasts failed calls,
-// repeats none, and leaves when no client has sent or received a message for -drain.
+// endurer sends while fewer than -backlog messages wait, and otherwise receives and deletes. It outlasts calls whose
+// attempts have all failed, and leaves when no client has sent or received a message for -drain.
 type endurer struct {
 	*endurance
 	targets, sources ring
 	out              batchOut
 	hand             hand
+	numbers          []uint64 // of the messages in the hand
 	pausedUntil      int64
 }
 
@@ -47,12 +49,17 @@ func (e *endurer) next(c *client, now int64) verdict {
 func (e *endurer) answered(c *client, body []byte, now int64) (count int, err error) {
 	switch c.kind {
 	case deleting:
-		return e.hand.deleted(&e.load, body)
+		if count, err = e.hand.deleted(&e.load, body); err == nil {
+			e.deliveries.settle(e.numbers, deleted)
+		}
+		return count, err
 	case sending:
 		count, err = e.out.answered(&e.load, body)
 		e.reportProgress()
 	default:
-		count, err = e.hand.received(&e.load, body, now)
+		if count, err = e.hand.received(&e.load, body, now); err == nil {
+			e.recordDeliveries(body)
+		}
 	}
 	if count > 0 {
 		e.activeAt = now
@@ -62,7 +69,29 @@ func (e *endurer) answered(c *client, body []byte, now int64) (count int, err er
 	return count, err
 }
 
-func (e *endurer) failed(*client) {
+// recordDeliveries takes a response that the hand has checked.
+func (e *endurer) recordDeliveries(body []byte) {
+	e.numbers = e.numbers[:0]
+	var ids [10][]byte
+	found := ids[:0]
+	for f := e.wire.fields(body); f.next(); {
+		switch string(f.key) {
+		case "Body":
+			number, _ := parseNumber(f.value)
+			e.numbers = append(e.numbers, number)
+		case "MessageId":
+			found = append(found, f.value)
+		}
+	}
+	for i, number := range e.numbers {
+		e.deliveries.record(number, ids[i])
+	}
+}
+
+func (e *endurer) failed(c *client) {
+	if c.kind == deleting {
+		e.deliveries.settle(e.numbers, abandoned)
+	}
 	e.hand.drop()
 	e.pausedUntil = clock() + endurerPause
 }

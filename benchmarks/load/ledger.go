@@ -85,7 +85,7 @@ func (l *ledger) receive(body []byte, place uint64) (sentAt int64, err error) {
 	if len(body) != headerBytes+len(l.filler) || string(body[:8]) != string(l.run[:]) {
 		return 0, errForeign
 	}
-	number, err := strconv.ParseUint(string(body[8:8+numberDigits]), 16, 64)
+	number, err := parseNumber(body)
 	if err != nil || number >= l.sent {
 		return 0, errForeign
 	}
@@ -99,6 +99,10 @@ func (l *ledger) receive(body []byte, place uint64) (sentAt int64, err error) {
 		l.duplicates++
 	}
 	return int64(at), nil
+}
+
+func parseNumber(body []byte) (uint64, error) {
+	return strconv.ParseUint(string(body[8:8+numberDigits]), 16, 64)
 }
 
 // countUnreceived counts the acknowledged messages that nobody received. It compares them one by one, since a message

@@ -7,7 +7,7 @@
 //	mixed     each client sends messages, receives as many, deletes them
 //	rate      -clients send -rate messages per second (open loop); -receivers receive and delete
 //	fill      sends -backlog messages as fast as possible; use with -keep
-//	endure    sends -messages through failures, with -backlog of them waiting; prints an event for each percent
+//	endure    sends -messages with -backlog of them waiting, and retries as an SDK does; prints an event for each percent
 //	idle      only the -pollers
 //
 // With -publish, a send is an SNS Publish of one message, and each queue of -listeners owes a copy of it.

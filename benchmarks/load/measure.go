@@ -77,7 +77,8 @@ func (s *session) workers() ([]*client, error) {
 	case "fill":
 		return s.fillers(), nil
 	case "endure":
-		shared := &endurance{session: s, activeAt: clock()}
+		s.causes = map[string]uint64{}
+		shared := &endurance{session: s, activeAt: clock(), deliveries: deliveries{byCause: s.causes}}
 		return s.team(s.clients, func(queues ring) behaviour {
 			queues.stride = 1
 			return &endurer{endurance: shared, targets: queues, sources: queues}

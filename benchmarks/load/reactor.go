@@ -16,7 +16,7 @@ type reactor struct {
 	timer    int
 	armed    int64
 	address  syscall.SockaddrInet4
-	portOf   func(client int) int // nil = the port of address
+	portOf   func(*client) int // nil = the port of address
 	clients  []*client
 	sleepers sleepers
 	living   int // clients that the run waits for
@@ -24,6 +24,9 @@ type reactor struct {
 	timeout  int64
 	sweepAt  int64
 	edges    []edge
+
+	nodes      int
+	isRetrying bool // as an SDK does
 }
 
 // An edge is an action at a given time: the beginning and the end of the window.

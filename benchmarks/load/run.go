@@ -21,7 +21,8 @@ type session struct {
 	isOpen   bool
 	openedAt int64
 	closedAt int64
-	measured *tally // what was counted in the window
+	causes   map[string]uint64 // of duplicates, in the mode endure
+	measured *tally            // what was counted in the window
 }
 
 func run(o *options, set map[string]string, events *json.Encoder) error {
@@ -45,6 +46,7 @@ func run(o *options, set map[string]string, events *json.Encoder) error {
 	}
 	result := summarize(o.mode, s.measured, s.ledger, float64(s.closedAt-s.openedAt)/1e9)
 	result.Flags, result.SetupSeconds = set, float64(setUp)/1e9
+	result.DuplicatesByCause = s.causes
 	if !o.isKeeping {
 		if err := s.dropQueues(); err != nil {
 			return err
@@ -71,8 +73,9 @@ func newSession(o *options, events *json.Encoder) (*session, error) {
 	}
 	if len(o.otherPorts) > 0 {
 		ports := append([]int{address.Port}, o.otherPorts...)
-		r.portOf = func(client int) int { return ports[client/o.queues%len(ports)] }
+		r.portOf = func(c *client) int { return ports[(c.index/o.queues+c.hops)%len(ports)] }
 	}
+	r.nodes, r.isRetrying = 1+len(o.otherPorts), o.mode == "endure"
 	ledger := newLedger(o.size, o.verify, o.seed+time.Now().UnixNano())
 	w := &wire{isQuery: o.protocol == "query", host: target.Host, fifoGroups: uint64(o.fifoGroups), run: string(ledger.run[:])}
 	w.shards = o.shards

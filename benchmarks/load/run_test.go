@@ -19,6 +19,7 @@ type standIn struct {
 	sync.Mutex
 	waiting []string
 	calls   int
+	header  http.Header // of the last call
 	spoil   func(call int, action, answer string) (status int, body string)
 }
 
@@ -42,6 +43,7 @@ func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	action := strings.TrimPrefix(r.Header.Get("X-Amz-Target"), "AmazonSQS.")
 	status, answer := 200, s.answer(action, in, r.Host)
 	s.calls++
+	s.header = r.Header
 	if s.spoil != nil {
 		status, answer = s.spoil(s.calls, action, answer)
 	}

@@ -24,6 +24,7 @@ type tally struct {
 	errors        uint64
 	errorTexts    map[string]uint64
 	reconnects    uint64
+	retries       uint64
 	bytesIn       uint64
 	bytesOut      uint64
 }
@@ -54,30 +55,32 @@ type CallResult struct {
 
 // Result is printed at the end. Rates are per second of the window.
 type Result struct {
-	Event            string                `json:"event"`
-	Mode             string                `json:"mode"`
-	Flags            map[string]string     `json:"flags"`
-	Seconds          float64               `json:"seconds"`
-	CallsPerS        float64               `json:"calls_per_s"`
-	MessagesPerS     float64               `json:"messages_per_s"`
-	Calls            map[string]CallResult `json:"calls"`
-	EmptyReceives    uint64                `json:"empty_receives"`
-	Age              *Latency              `json:"age_ms,omitempty"`
-	Errors           uint64                `json:"errors"`
-	ErrorTexts       map[string]uint64     `json:"error_texts,omitempty"`
-	Reconnects       uint64                `json:"reconnects"`
-	BytesIn          uint64                `json:"bytes_in"`
-	BytesOut         uint64                `json:"bytes_out"`
-	MD5Checked       uint64                `json:"md5_checked"`
-	Sent             uint64                `json:"sent"`
-	Unreceived       uint64                `json:"unreceived"`
-	Acked            uint64                `json:"acknowledged"`
-	Received         uint64                `json:"received"`
-	Drained          uint64                `json:"drained"`
-	Duplicates       uint64                `json:"duplicates"`
-	Waiting          int64                 `json:"waiting"`
-	SetupSeconds     float64               `json:"setup_seconds"`
-	GeneratorSeconds float64               `json:"generator_cpu_s"`
+	Event             string                `json:"event"`
+	Mode              string                `json:"mode"`
+	Flags             map[string]string     `json:"flags"`
+	Seconds           float64               `json:"seconds"`
+	CallsPerS         float64               `json:"calls_per_s"`
+	MessagesPerS      float64               `json:"messages_per_s"`
+	Calls             map[string]CallResult `json:"calls"`
+	EmptyReceives     uint64                `json:"empty_receives"`
+	Age               *Latency              `json:"age_ms,omitempty"`
+	Errors            uint64                `json:"errors"`
+	ErrorTexts        map[string]uint64     `json:"error_texts,omitempty"`
+	Reconnects        uint64                `json:"reconnects"`
+	Retries           uint64                `json:"retries,omitempty"`
+	BytesIn           uint64                `json:"bytes_in"`
+	BytesOut          uint64                `json:"bytes_out"`
+	MD5Checked        uint64                `json:"md5_checked"`
+	Sent              uint64                `json:"sent"`
+	Unreceived        uint64                `json:"unreceived"`
+	Acked             uint64                `json:"acknowledged"`
+	Received          uint64                `json:"received"`
+	Drained           uint64                `json:"drained"`
+	Duplicates        uint64                `json:"duplicates"`
+	DuplicatesByCause map[string]uint64     `json:"duplicates_by_cause,omitempty"`
+	Waiting           int64                 `json:"waiting"`
+	SetupSeconds      float64               `json:"setup_seconds"`
+	GeneratorSeconds  float64               `json:"generator_cpu_s"`
 }
 
 // summarize leaves out what the caller knows: flags, setup time, the generator's own CPU.
@@ -86,7 +89,7 @@ func summarize(mode string, t *tally, l *ledger, seconds float64) Result {
 		EmptyReceives: t.emptyReceives, Errors: t.errors, ErrorTexts: t.errorTexts, Reconnects: t.reconnects,
 		BytesIn: t.bytesIn, BytesOut: t.bytesOut, MD5Checked: l.md5Checked, Acked: l.ackedCount,
 		Received: l.receivedCount, Drained: l.drainedCount, Sent: l.sent, Unreceived: l.countUnreceived(),
-		Duplicates: l.duplicates, Waiting: int64(l.ackedCount) - int64(l.receivedCount)}
+		Retries: t.retries, Duplicates: l.duplicates, Waiting: int64(l.ackedCount) - int64(l.receivedCount)}
 	for k, name := range kindNames {
 		h := &t.latency[k]
 		if h.count == 0 || kind(k) == polling {

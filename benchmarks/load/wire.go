@@ -51,8 +51,7 @@ func plainAuthorization(accessKey, region string) string {
 const sdkHead = "Accept-Encoding: identity\r\n" +
 	"User-Agent: Boto3/1.44.0 md/Botocore#1.44.0 ua/2.1 os/linux#6.8 md/arch#x86_64 lang/python#3.11.9 " +
 	"md/pyimpl#CPython m/b,Z,D cfg/retry-mode#standard Botocore/1.44.0\r\n" +
-	"X-Amzn-Query-Mode: true\r\n" +
-	"Amz-Sdk-Invocation-Id: 5b0cfa6a-6a33-4f39-8f77-2a1b50e6d0c4\r\nAmz-Sdk-Request: attempt=1\r\n"
+	"X-Amzn-Query-Mode: true\r\n"
 
 func (w *wire) request(dst []byte, action string, q *queue) []byte {
 	path, target, contentType := "/", "", "application/x-www-form-urlencoded"
@@ -67,7 +66,7 @@ func (w *wire) request(dst []byte, action string, q *queue) []byte {
 		dst = append(append(dst, "\r\nX-Amz-Target: "...), target...)
 	}
 	dst = append(append(append(dst, "\r\nContent-Type: "...), contentType...), "\r\n"...)
-	dst = append(dst, w.extraHead...)
+	dst = appendInvocation(append(dst, w.extraHead...))
 	if w.shards > 0 {
 		dst = append(strconv.AppendInt(append(dst, "X-CQS-Producer: "...), int64(w.producer), 10), "\r\n"...)
 	}
