@@ -4,9 +4,14 @@ The cluster has one Cassandra node, two Redis servers and two API nodes. At even
 Redis server in turn gets SIGKILL and is started again, Redis without its data. The clients keep their own ledger of
 each message that was acknowledged and each that was received. Spark gets only the journals.
 
-The exit code is 0 if the verdict is "proven", no message is undecided or open, and Spark's counts agree with the
-clients'. With --remove, Spark must instead name exactly the removed messages as lost. Any other result exits with 1,
-and none with 2. The journals, logs and report stay in --folder, where --audit-only finds them again.
+The clients retry as the SDKs' standard mode does: three attempts under one id, after random pauses of up to 1 and 2 s.
+As behind a balancer, a retry goes to the next node, and a node that refuses the connection is skipped. Every arrival of
+a body after its first counts as a duplicate.
+
+The exit code is 0 if the verdict is "proven", no message is undecided, open or duplicated, and Spark's counts agree
+with the clients'. --no-retry-dedup allows duplicates. With --remove, Spark must name exactly the removed messages as
+lost. Any other result exits with 1, and none with 2. The journals, logs and report stay in --folder, where --audit-only
+finds them again.
 """
 
 from __future__ import annotations
@@ -54,21 +59,22 @@ def main() -> int:
     parser.add_argument("--messages", type=int, default=6_000_000, help="send until this many are acknowledged")
     parser.add_argument("--kills", type=int, default=12)
     parser.add_argument("--remove", type=int, default=0, help="remove this many rows from Cassandra during the load")
+    parser.add_argument("--no-retry-dedup", action="store_true", help="run the nodes with this flag")
     parser.add_argument("--folder", type=Path, default=downloads.ROOT / "build" / "endurance")
     parser.add_argument("--audit-only", action="store_true", help="repeat the audit of the load in --folder")
     options = parser.parse_args()
     if options.messages < 1 or not 0 <= options.kills < 100 or not 0 <= options.remove < 50:
         parser.error("--messages is at least 1, --kills is 0 to 99, and --remove is 0 to 49")
     given = {name for name, value in vars(options).items() if value != parser.get_default(name)}
-    if options.audit_only and given & {"messages", "kills", "remove"}:
-        parser.error("--audit-only takes none of --messages, --kills and --remove")
-    if options.remove and "output" not in given:
-        parser.error("--remove needs an --output, so that it does not replace the published result")
+    if options.audit_only and given & {"messages", "kills", "remove", "no_retry_dedup"}:
+        parser.error("--audit-only takes none of --messages, --kills, --remove and --no-retry-dedup")
+    if (options.remove or options.no_retry_dedup) and "output" not in given:
+        parser.error("--remove and --no-retry-dedup need an --output, so that the published result is kept")
     folder = options.folder.resolve()
     try:
         if not options.audit_only:
             prepare_folder(folder, options.messages)
-            run_load(folder, options.messages, options.kills, options.remove)
+            run_load(folder, options.messages, options.kills, options.remove, not options.no_retry_dedup)
         row = to_row(json.loads((folder / "ledger.json").read_text()), *run_audit(folder))
     except (RunFailed, ApiFailed, CassandraFailed, CqsError, OSError) as error:
         _log(str(error))
@@ -89,15 +95,17 @@ def prepare_folder(folder: Path, messages: int) -> None:
         raise RunFailed(f"The run needs {needed / 1e9:.0f} GB of free disk in {folder}.")
 
 
-def run_load(folder: Path, messages: int, kills: int, removals: int) -> None:
+def run_load(folder: Path, messages: int, kills: int, removals: int, is_retry_dedup_on: bool = True) -> None:
     """Starts a cluster and loads it. Leaves its journals and logs, and the clients' `ledger.json`, in the folder."""
     cluster = Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"))
     for node in cluster.apis:
         node.folder = folder / node.name
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
+        node.arguments += [] if is_retry_dedup_on else ["--no-retry-dedup"]
     with cluster:
         try:
-            (folder / "ledger.json").write_text(json.dumps(_drive(cluster, messages, kills, removals)))
+            ledger = _drive(cluster, messages, kills, removals) | {"retry_dedup": is_retry_dedup_on}
+            (folder / "ledger.json").write_text(json.dumps(ledger))
             _wait_for_census(folder)
         finally:
             (folder / "cassandra.log").write_text(cluster.ring.nodes[0].read_log())
@@ -198,7 +206,10 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], lost: set[str], audit
         "received": ledger["received"],
         "lost": ledger["unreceived"],
         "duplicates": ledger["duplicates"],
-        "failed calls": ledger["errors"],
+        **{f"duplicates {cause}": count for cause, count in ledger.get("duplicates_by_cause", {}).items()},
+        "retry_dedup": "on" if ledger.get("retry_dedup") else "off",
+        "retries": ledger.get("retries", 0),
+        "calls given up": ledger["errors"],
         "node kills": ledger["killed"].count("node"),
         "Redis kills": ledger["killed"].count("Redis"),
         "removed": len(removed),
@@ -218,12 +229,14 @@ def list_failures(row: table.Row) -> list[str]:
     """Lists what the result should have and lacks. Spark counts more duplicates than the clients if a kill has cut
     off the answer to a receive, and more messages than were acknowledged if it has cut off that to a send."""
     removed = int(row["removed"])
+    copies = int(row["received"]) + int(row.get("duplicates stored twice", 0))
     exact = {
         "verdict": "violated" if removed else "proven",
         **dict.fromkeys(("lost", "lost, audit", "removed and named"), removed),
         **dict.fromkeys(("open, audit", "undecided, audit", "violations, audit"), 0),
-        "sent, audit": int(row["received"]) + removed,
-        "ended, audit": row["received"],
+        "sent, audit": copies + removed,
+        "ended, audit": copies,
+        **({"duplicates": 0} if row["retry_dedup"] == "on" else {}),
     }
     least = {"acknowledged": int(row["messages"]), "duplicates, audit": int(row["duplicates"])}
     return [

@@ -38,7 +38,9 @@ def test_any_other_verdict_or_count_fails(removed: int) -> None:
     figures |= dict.fromkeys(("open, audit", "undecided, audit", "violations, audit"), 0)
     row: table.Row = {"messages": 10, "received": 11 - removed, "duplicates": 3, "removed": removed, **figures}
     row["verdict"] = "violated" if removed else "proven"
+    row["retry_dedup"] = "off"
 
+    assert endurance.list_failures(row | {"retry_dedup": "on"}) == ["duplicates: 0, but it is 3"]
     assert endurance.list_failures(row) == []
     for name, wrong in [("verdict", "unproven"), *((name, abs(value - 1)) for name, value in figures.items())]:
         (failure,) = endurance.list_failures(row | {name: wrong})
