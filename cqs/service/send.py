@@ -2,7 +2,8 @@
 
     send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
 
-The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`.
+The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`. They leave an
+SDK's retry to `send` and `send_batch`, which look for what its other attempts stored (`cqs.service.send_attempts`).
 
 A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
 earlier message with that id:
@@ -28,7 +29,7 @@ import structlog
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import SqsError
+from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
 from cqs.job_id import read_job_id
 from cqs.message import Attribute, Message
@@ -40,6 +41,7 @@ from cqs.service.pools import rules as pool_rules
 from cqs.service.pools import send as pool_send
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
+from cqs.store.recent_sends import RecentSends
 
 Part = tuple[Queue, str, Sequence[MessageInput]]
 """A queue or one of its shards, a sender's id, and messages that have passed `check`."""
@@ -58,13 +60,15 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     """Whether a pool already had a message with the same deduplication key. `message_id` is then that message's."""
     job_id: str = ""
     """For a duplicate, the job id of the message that has the key."""
+    origin: int = 0
+    """For a retry that was answered from another attempt, the `Invocation.origin` of that one."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
     """Checks one message and stores it durably. `producer` names the sending client, and chooses the shard. Raises the
     SqsError of the rule that the message violates; StoreUnavailable if nothing was stored; OutcomeUnknown if that is
     not known."""
-    (sent,) = await _route(engine, queue, [check(engine, queue, given)], sender_id, producer)
+    (sent,) = await _send_once(engine, queue, [check(engine, queue, given)], sender_id, producer)
     if isinstance(sent, SqsError):
         raise sent
     return sent
@@ -109,7 +113,7 @@ async def send_batch(
             results.append(error)
         else:
             results.append(None)
-    sent = iter(await _route(engine, queue, good, sender_id, producer) if good else [])
+    sent = iter(await _send_once(engine, queue, good, sender_id, producer) if good else [])
     return [next(sent) if result is None else result for result in results]
 
 
@@ -140,15 +144,26 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         sent = await _append_in_order(engine, appends, messages)
-    elif queue.pool is not None and not engine.tuning.is_strict:
-        sent = await _append_to_pool(engine, queue, messages)
     else:
-        await write_path.append_all(appends)
-        addresses = [message.address for message in messages]
-        if needs_digests:
-            sent = _build_results(messages, addresses, [0] * len(messages))
-        else:
-            sent = [Sent(message_id, "") for message_id in texts_of(addresses)]
+        if attempts := engine.send_attempts:
+            attempts.begin(appends)
+        try:
+            if queue.pool is not None and not engine.tuning.is_strict:
+                sent = await _append_to_pool(engine, queue, messages)
+            else:
+                await write_path.append_all(appends)
+                addresses = [message.address for message in messages]
+                if needs_digests:
+                    sent = _build_results(messages, addresses, [0] * len(messages))
+                else:
+                    sent = [Sent(message_id, "") for message_id in texts_of(addresses)]
+        except BaseException:
+            if attempts:
+                attempts.recent.add_failed(appends)
+            raise
+        finally:
+            if attempts:
+                attempts.end(appends)
     took_ns = perf_counter_ns() - started_ns
     for queue, _ in appends:
         engine.metrics.queues.meet(queue).send_times.observe(took_ns)
@@ -179,6 +194,41 @@ def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> Messag
 def _warn_of_seconds(arn: str, minute: int) -> None:
     """Logs the warning, which `lru_cache` limits to one for each queue and minute."""
     structlog.get_logger("cqs.pools").warning("deliver_at_in_seconds", queue=arn, reason=pool_rules.SECONDS_WARNING)
+
+
+async def _send_once(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
+) -> Sequence[Sent | SqsError]:
+    """Stores checked messages, except those of a retry that a server with its own store has already."""
+    attempts = engine.send_attempts
+    if attempts is None or queue.settings.is_fifo:
+        return await _route(engine, queue, inputs, sender_id, producer)
+    replayed: list[Sent | None] = []
+    if any(given.invocation and given.invocation.is_repeat for given in inputs):
+        await attempts.wait([(queue, inputs)])
+        if (current := engine.registry.of_uid(queue.uid)) is None:
+            raise QueueDoesNotExist
+        replayed = [_replay(engine, attempts.recent, current, given) for given in inputs]
+        queue, inputs = current, [given for given, one in zip(inputs, replayed, strict=True) if one is None]
+    attempts.begin(parts := [(queue, inputs)])
+    try:
+        sent = await _route(engine, queue, inputs, sender_id, producer) if inputs else []
+    finally:
+        attempts.end(parts)
+    if not replayed:
+        return sent
+    rest = iter(sent)
+    return [one or next(rest) for one in replayed]
+
+
+def _replay(engine: Engine, recent: RecentSends, queue: Queue, given: MessageInput) -> Sent | None:
+    """Returns the answer of the attempt that stored this message, if this is its retry."""
+    if not (given.invocation and given.invocation.is_repeat and (stored := recent.find(queue, given.invocation))):
+        return None
+    addresses = [stored.address]
+    engine.listener.send_replayed(queue.with_shard(stored.shard), addresses)
+    (sent,) = _build_results(_build_messages(queue.settings, [given], addresses, "", 0), addresses, [0])
+    return msgspec.structs.replace(sent, origin=stored.origin)
 
 
 def _route(

@@ -492,3 +492,7 @@ class Expired(NamedTuple):
 
     addresses: list[int]
     sequences: dict[int, int]
+
+
+SendRow = tuple[int, int, bytes]
+"""A row of `cqs.store.recent_sends`: its position, when it was written (ms), and its records."""

@@ -35,6 +35,7 @@ from cqs.store.interface import (
     check_target,
 )
 from cqs.store.oldest import scan_heads
+from cqs.store.recent_sends import RecentSends
 from cqs.store.tombstones import Tombstones
 from cqs.topic import Topic, TopicName
 
@@ -56,6 +57,7 @@ class MemoryStore:
         self._leases: dict[int, Lease] = {}
         self._tombstones = Tombstones()
         self._claims = Claims(clock, self._find_stored)
+        self.recent_sends = RecentSends(clock)
         self._queues: dict[QueueName, Queue] = {}
         self._dropped: OrderedDict[QueueName, int] = OrderedDict()
         self._tasks: dict[str, MoveTask] = {}
@@ -90,6 +92,8 @@ class MemoryStore:
         self._insert(queue, messages)
         if queue.settings.is_fifo:
             self._claims.confirm([message.address for message in messages])
+        elif row := self.recent_sends.begin([(queue, messages)]):
+            self.recent_sends.confirm(row)
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         for queue, messages in parts:

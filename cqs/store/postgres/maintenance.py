@@ -16,10 +16,12 @@ import structlog
 from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.invocation import WINDOW_MS
 from cqs.store.dedup import EXPIRED_BATCH_MAX, Claims
 from cqs.store.interface import DROPPED_KEPT_MS
 from cqs.store.postgres.connection import Pool, Rows
 from cqs.store.postgres.term import Term
+from cqs.store.recent_sends import RecentSends
 from cqs.util.aio import with_timeout
 
 STEP_S, PRUNE_S = 1.0, 15.0
@@ -27,10 +29,13 @@ _log = structlog.get_logger("cqs.store")
 
 
 class Maintenance:
-    """Deletes garbage messages, expired claims and old records during one term. Belongs to the event loop."""
+    """Deletes garbage messages, expired claims and sends, and old records in one term. Belongs to the event loop."""
 
-    def __init__(self, pool: Pool, term: Term, claims: Claims, clock: Clock) -> None:
+    def __init__(self, pool: Pool, term: Term, claims: Claims, recent_sends: RecentSends, clock: Clock) -> None:
         self._pool, self._term, self._claims, self._clock = pool, term, claims, clock
+        self._recent_sends = recent_sends
+        self._obsolete_sends: tuple[int, int] | None = None
+        """The position and the time up to which the recent sends are being deleted."""
         self._garbage: dict[int, int] = {}
         """The storage ids of purged and deleted shards, each with the message id from which deleting goes on."""
         self._expired: list[int] = []
@@ -61,6 +66,8 @@ class Maintenance:
         more may be left."""
         if (now_s := asyncio.get_running_loop().time()) >= self._prune_s:
             self._prune_s = now_s + PRUNE_S
+            self._recent_sends.forget_old()
+            self._obsolete_sends = self._recent_sends.start, self._clock.now_ms() - WINDOW_MS
             ((self.size_bytes,),) = await self._pool.call("measure_tables")
             await self._write("prune_records", self._clock.now_ms() - DROPPED_KEPT_MS)
         expired = self._expired = self._expired or self._claims.pop_expired().addresses
@@ -75,7 +82,9 @@ class Maintenance:
             self._garbage.pop(storage_id, None)
             if last_id is not None:
                 self._garbage[storage_id] = last_id + 1
-        return len(expired) == EXPIRED_BATCH_MAX or bool(self._garbage)
+        if self._obsolete_sends and not (await self._write("prune_sends", *self._obsolete_sends))[0][0]:
+            self._obsolete_sends = None
+        return len(expired) == EXPIRED_BATCH_MAX or bool(self._garbage or self._obsolete_sends)
 
     async def _write(self, function: str, *values: object) -> Rows:
         return await self._pool.call(

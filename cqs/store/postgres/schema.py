@@ -20,7 +20,7 @@ from cqs.features import SHARED_VERSIONS
 from cqs.store.postgres.connection import Connection
 from cqs.store.postgres.errors import Locked
 
-MIGRATIONS = 1
+MIGRATIONS = 2
 LOCKED_TRIES_MAX, RETRY_S = 5, 1.0
 _FIND = """SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = 'schema_version'),
     (SELECT min(relname::text) FROM pg_class WHERE relnamespace = n.oid) FROM pg_namespace n WHERE nspname = $1"""
@@ -28,7 +28,7 @@ _FIND = """SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND re
 _FIND_DENIED = """SELECT min(relname::text)
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
         unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS needed
-    WHERE nspname = $1 AND relname IN ('owner', 'servers', 'messages', 'claims', 'records')
+    WHERE nspname = $1 AND relname IN ('owner', 'servers', 'messages', 'claims', 'records', 'sends')
         AND NOT has_table_privilege(c.oid, needed)"""
 _COUNT = """SELECT coalesce((to_jsonb(one) ->> 'migrations')::integer, 0) FROM "{}".schema_version one"""
 _SETTINGS = """SET LOCAL search_path = "{}", pg_temp; SET LOCAL default_table_access_method = heap;

@@ -35,6 +35,7 @@ from cqs.store.postgres.records import Records
 from cqs.store.postgres.term import Term
 from cqs.store.postgres.url import Database
 from cqs.store.postgres.writer import Append, Call, Delete, Job, Leases, QueueLease, Relocate, Writer, encode
+from cqs.store.recent_sends import RecentSends
 from cqs.util.aio import gather_all, wait_for_any
 from cqs.util.tasks import keep_running
 
@@ -65,7 +66,8 @@ class PostgresStore(PostgresCatalog):
         self.writer, self.pool = Writer(self._connections[0], term), Pool(self._connections[1:])
         self.commits: GroupCommit[Job, object] = GroupCommit(self.writer, commit_weight_max=COMMIT_BYTES_MAX)
         self._claims = Claims(clock, self._find_claimed)
-        self.maintenance = Maintenance(self.pool, term, self._claims, clock)
+        self.recent_sends = RecentSends(clock, self._read_sends)
+        self.maintenance = Maintenance(self.pool, term, self._claims, self.recent_sends, clock)
         self._leases_soon = LeaseBuffer(lambda leases: self.commits.post(Leases(leases), _ROW_WEIGHT * len(leases)))
         self._has_claims = asyncio.Event()
         """The event on which FIFO sends wait. It is set when the claims of earlier terms are loaded, or never will
@@ -105,6 +107,7 @@ class PostgresStore(PostgresCatalog):
         self._is_open = True
         await gather_all(self._connections[0].open(), self.pool.open())
         self._sequence_floor = int(await self._records.read("meta", "sequence") or 0)
+        self.recent_sends.resume(*(await self._scan("read_send_bounds"))[0])
         self._nonempty, queues = await self._find_nonempty(), await self.queues()
         if len(queues) == len(await self.list_names()):  # The messages of an unreadable queue are no garbage.
             living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
@@ -235,7 +238,20 @@ class PostgresStore(PostgresCatalog):
             await self._append_claimed(parts, [one.address for _, messages in parts for one in messages])
             return
         found = [row for queue, messages in parts for row in encode(queue.storage_id, messages)]
-        await self._submit(Append(found), _weigh(found))
+        if (row := self.recent_sends.begin(parts)) is None:
+            await self._submit(Append(found), _weigh(found))
+            return
+        try:
+            await self._submit(Append(found, sends=row), _weigh(found))
+        except BaseException as error:
+            self.recent_sends.fail(row, error)
+            raise
+        self.recent_sends.confirm(row)
+
+    async def _read_sends(self, start: int, end: int, is_in_doubt: bool) -> list[bytes]:
+        if is_in_doubt:
+            await self._submit(Leases(()), _ROW_WEIGHT)
+        return list((await self._read("read_sends", start, end))[0])
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self._append_claimed((), addresses)

@@ -18,7 +18,7 @@ from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.store import rows
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Held, Key, Lease
+from cqs.store.interface import Held, Key, Lease, SendRow
 from cqs.store.postgres.connection import Connection, Rows
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.term import Term
@@ -44,6 +44,7 @@ class Append(msgspec.Struct, frozen=True):
     claims: Sequence[tuple[Key, Held]] = ()
     sequence: int = 0
     """The highest FIFO sequence of the rows. The rows of a pool have a digest in that column, which must not count."""
+    sends: SendRow | None = None
 
 
 class Leases(msgspec.Struct, frozen=True):
@@ -147,12 +148,14 @@ class Writer:
     async def _try_commit(self, jobs: Sequence[Job]) -> CqsError | None:
         if not jobs:
             return None
-        found, gone, sequence = list[rows.Row](), list[int](), 0
+        found, sends, gone, sequence = list[rows.Row](), list[SendRow](), list[int](), 0
         claims, texts, leases, deletes = list[int](), list[bytes](), list[int](), list[int]()
         for job in jobs:
             if isinstance(job, Append):
                 found += [row for row in job.rows if ids.pack(row[0], row[2]) not in self._tombstones]
                 sequence = max(sequence, job.sequence)
+                if job.sends is not None:
+                    sends.append(job.sends)
                 for (storage_id, scope, dedup_id), held in job.claims:
                     claims += ids.key_of(held.address), ids.tail_of(held.address), storage_id
                     claims += held.sequence, held.expires_ms
@@ -168,8 +171,9 @@ class Writer:
                     gone += addresses
                     deletes += _flatten(storage_id, addresses)
         bound = self._find_bound(sequence)
+        values = *_to_columns(found), bound, claims, texts, leases, deletes, *zip(*sends, strict=True)
         try:
-            await self._call("write_messages", *_to_columns(found), bound, claims, texts, leases, deletes)
+            await self._call("write_sends" if sends else "write_messages", *values)
         except CqsError as error:
             if found:
                 self.failing = str(error)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from cqs import ids
 from cqs.errors import StoreUnavailable
 from cqs.store import rows
-from cqs.store.interface import Lease
+from cqs.store.interface import Lease, SendRow
 from cqs.store.sqlite import sql
 from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, Relocate, Work
 from cqs.store.sqlite.schema import PAGE_BYTES
@@ -33,6 +33,8 @@ class Plan:
         self.rows: list[rows.Row] = []
         self._starts: list[tuple[int, int]] = []
         self.claims: list[tuple[int, int, int, int, int, str, str]] = []
+        self.sends: dict[int, SendRow] = {}
+        """The rows of the recent sends, by the index of their job."""
         self.deleted: list[int] = []
         self.leases: list[Lease] = []
         self.works: list[tuple[int, Work | Relocate]] = []
@@ -63,6 +65,9 @@ class Plan:
         self._starts.append((len(self.rows), place))
         self.rows += encoded
         self._bytes += count_bytes(encoded)
+        if job.sends is not None:
+            self.sends[place] = job.sends
+            self._bytes += len(job.sends[2])
         for (storage_id, scope, dedup_id), held in job.claims:
             key, tail = ids.key_of(held.address), ids.tail_of(held.address)
             self.claims.append((key, storage_id, tail, held.sequence, held.expires_ms, scope, dedup_id))
@@ -80,11 +85,17 @@ class Plan:
     def is_one_statement(self) -> bool:
         """Whether the commit is a single INSERT of messages. That statement is then its own transaction, which saves
         two hand-overs of the GIL."""
-        is_only_rows = not (self.claims or self.deleted or self.leases or self.works)
+        is_only_rows = not (self.sends or self.claims or self.deleted or self.leases or self.works)
         return is_only_rows and 0 < len(self.rows) <= sql.ROWS_MAX and len(self.rows).bit_count() == 1
 
     @property
     def wal_pages(self) -> int:
         """Roughly how many pages the commit writes to the WAL, erring on the high side."""
         rows_touched = len(self.deleted) + len(self.leases) // 4 + len({row[1] for row in self.rows})
-        return 4 + self._bytes // PAGE_BYTES + rows_touched + sum(work.wal_pages for _, work in self.works)
+        return (
+            4
+            + bool(self.sends)
+            + self._bytes // PAGE_BYTES
+            + rows_touched
+            + sum(work.wal_pages for _, work in self.works)
+        )

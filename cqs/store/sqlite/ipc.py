@@ -3,7 +3,7 @@
     to the writer      marshal of [job, …]
     back               marshal of (wal pages, is the reserve spent, why it fails, None or pickle of [result, …])
 
-                       job = (APPEND, [(storage id, [fields of a message, …]), …], [claim, …])
+                       job = (APPEND, [(storage id, [fields of a message, …]), …], [claim, …], recent sends)
                              (DELETE, [address, …])   (LEASES, [fields of a lease, …])   (OTHER, pickle)
 
 Both ends are the same program on the same Python, one the child of the other, so nothing here is versioned or checked.
@@ -26,6 +26,8 @@ from cqs.store.sqlite.jobs import Append, Delete, Job, Leases
 
 _APPEND, _DELETE, _LEASES, _OTHER = range(4)
 _ATTRIBUTES = Message.__struct_fields__.index("attributes")
+_INVOCATION = Message.__struct_fields__.index("invocation")
+"""The fields from here on are not in a message's row."""
 
 
 class Reply(NamedTuple):
@@ -66,10 +68,10 @@ def _flat(job: Job) -> tuple[Any, ...]:
     if isinstance(job, Append):
         claims = [(key, astuple(held)) for key, held in job.claims]
         parts = [
-            (storage_id, [_fields(message) if message.attributes else astuple(message) for message in messages])
+            (storage_id, [_fields(one) if one.attributes else astuple(one)[:_INVOCATION] for one in messages])
             for storage_id, messages in job.parts
         ]
-        return _APPEND, parts, claims
+        return _APPEND, parts, claims, job.sends
     if isinstance(job, Delete):
         return _DELETE, list(job.addresses)
     if isinstance(job, Leases):
@@ -80,14 +82,14 @@ def _flat(job: Job) -> tuple[Any, ...]:
 def _fields(message: Message) -> tuple[Any, ...]:
     fields = astuple(message)
     attributes = tuple(astuple(attribute) for attribute in message.attributes)
-    return *fields[:_ATTRIBUTES], attributes, *fields[_ATTRIBUTES + 1 :]
+    return *fields[:_ATTRIBUTES], attributes, *fields[_ATTRIBUTES + 1 : _INVOCATION]
 
 
 def _job(flat: tuple[Any, ...]) -> Job:
     kind = flat[0]
     if kind == _APPEND:
         parts = [(storage_id, list(map(_message, messages))) for storage_id, messages in flat[1]]
-        return Append(parts, [(key, Held(*held)) for key, held in flat[2]])
+        return Append(parts, [(key, Held(*held)) for key, held in flat[2]], flat[3])
     if kind == _DELETE:
         return Delete(flat[1])
     if kind == _LEASES:

@@ -16,17 +16,18 @@ import msgspec
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import QueueName
-from cqs.store.interface import Held, Key, Lease, Move
+from cqs.store.interface import Held, Key, Lease, Move, SendRow
 
 WORK_PAGES = 4
 
 
 class Append(msgspec.Struct, frozen=True):
-    """Inserts messages, with their deduplication claims."""
+    """Inserts messages, with their deduplication claims or their row of the recent sends."""
 
     parts: Sequence[tuple[int, Sequence[Message]]]
     """Messages by storage id."""
     claims: Sequence[tuple[Key, Held]] = ()
+    sends: SendRow | None = None
 
 
 class Delete(msgspec.Struct, frozen=True):

@@ -5,6 +5,7 @@ is the thread or process that makes all commits.
              writer; then, between two commits, the writer copies the few added meanwhile, and the WAL starts over. (No
              other thread can finish a checkpoint while a writer never pauses.)
     garbage  messages of purged and deleted queues; deleted GARBAGE_BATCH a commit
+    sends    the rows of the recent sends that are too old or too many; deleted a batch a commit
     space    when a quarter of the file, and at least FREE_PAGES_MIN, is free pages, they are returned to the disk,
              VACUUM_PAGES a commit, down to half of that. While sends are refused because the disk is full, this is
              looked at every RETRY_S: where the messages themselves filled it, nothing else makes space again
@@ -25,8 +26,11 @@ from itertools import islice
 
 import structlog
 
+from cqs.clock import Clock
 from cqs.errors import CqsError
-from cqs.store.sqlite import sql
+from cqs.store.damage import Damaged
+from cqs.store.recent_sends import RecentSends
+from cqs.store.sqlite import sends, sql
 from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
 from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Checkpoint, Trim, Work
@@ -48,8 +52,8 @@ class Maintenance:
     """Checkpoints the WAL, deletes garbage and shrinks the file. It runs as one task of the event loop between `start`
     and `stop`; woken by `commit_done` and `sweep`."""
 
-    def __init__(self, executors: Executors) -> None:
-        self._executors = executors
+    def __init__(self, executors: Executors, recent_sends: RecentSends, clock: Clock) -> None:
+        self._executors, self._recent_sends, self._clock = executors, recent_sends, clock
         self._writer = executors.writer
         self._thread = ThreadPoolExecutor(1, "cqs-checkpoint")
         self._garbage: set[int] = set()
@@ -125,6 +129,15 @@ class Maintenance:
             free = await self._executors.read(_free_pages)
             if free <= self._free_to_leave or free >= before:
                 self._free_to_leave = None
+        await self.prune_sends()
+
+    async def prune_sends(self) -> None:
+        """Forgets the recent sends that are too old or too many."""
+        self._recent_sends.forget_old()
+        find = partial(sends.find_obsolete, self._recent_sends.start, self._clock.now_ms())
+        with suppress(Damaged):
+            while (end := await self._executors.read(find)) is not None:
+                await self._write(partial(sends.delete, end))
 
     async def _write(self, work: Callable[[sqlite3.Connection], object], unleased: Sequence[int] = ()) -> None:
         await self._executors.commits.submit(Work(work, GARBAGE_BATCH // 4, unleased))

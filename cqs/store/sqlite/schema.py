@@ -5,6 +5,7 @@ its time-ordered id.
                bodies share their pages. An index by queue holds all that a scan needs (scans.py).
     leases     same id: what was received, until when it is hidden, how often
     claims     same id: deduplication ids of FIFO sends, for their window
+    sends      the log by which retries are recognized (cqs.store.recent_sends)
     sequences  the last FIFO sequence of a queue whose claims have expired
     queues, topics, dropped, move_tasks, meta     the catalogue
 
@@ -88,6 +89,7 @@ CREATE TABLE move_tasks (
 
 ADDITIONS = """
 CREATE INDEX IF NOT EXISTS dropped_by_time ON dropped (dropped_ms);
+CREATE TABLE IF NOT EXISTS sends (position INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL, records BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS topics (
     account TEXT NOT NULL,
     name TEXT NOT NULL,

@@ -1,8 +1,8 @@
 """The SQLite store, as the service sees it. It turns each call into a job for the writer or the reader, which own the
 file and run off the event loop.
 
-The loop keeps two things in memory: claims, which reserve the deduplication ids of FIFO sends, and leases (records of
-receives) that are not written yet.
+The loop keeps three things in memory: claims, which reserve the deduplication ids of FIFO sends, the recent sends, and
+leases (records of receives) that are not written yet.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue, QueueName
-from cqs.store.damage import Damage
+from cqs.store.damage import Damage, Damaged
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
-from cqs.store.sqlite import catalog, dedup, reader, scans, schema, sql, topics
+from cqs.store.recent_sends import RecentSends
+from cqs.store.sqlite import catalog, dedup, reader, scans, schema, sends, sql, topics
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -52,6 +53,7 @@ class SqliteStore:
         self._has_writer_process = has_writer_process
         self._folder = DataDirectory(path)
         self._claims = Claims(clock, self._find_stored)
+        self.recent_sends = RecentSends(clock, self._read_sends)
         self._leases_soon = LeaseBuffer(self._post_leases)
         self._nonempty: list[int] | None = None
         self._secret = b""
@@ -104,7 +106,9 @@ class SqliteStore:
         self._nonempty = [storage_id for storage_id in sequences if storage_id in living]
         for storage_id in self._nonempty:
             self._claims.raise_sequence(storage_id >> GENERATION_BITS, sequences[storage_id])
-        self._maintenance = Maintenance(executors)
+        with suppress(Damaged):
+            self.recent_sends.resume(*await executors.read(sends.read_bounds))
+        self._maintenance = Maintenance(executors, self.recent_sends, self._clock)
         self._maintenance.start(sequences.keys() - living, gone)
         executors.commits.observers.append(self._maintenance.commit_done)
 
@@ -141,8 +145,23 @@ class SqliteStore:
         weight = sum([self._prepare_append(messages) for _, messages in parts])
         if parts and parts[0][0].settings.is_fifo:
             await self._append_claimed(by_id, [one.address for _, messages in parts for one in messages], weight)
-        else:
+        elif (row := self.recent_sends.begin(parts)) is None:
             await self.executors.commits.submit(Append(by_id), weight)
+        else:
+            try:
+                await self.executors.commits.submit(Append(by_id, (), row), weight)
+            except BaseException as error:
+                self.recent_sends.fail(row, error)
+                raise
+            self.recent_sends.confirm(row)
+
+    async def _read_sends(self, start: int, end: int, is_in_doubt: bool) -> list[bytes]:
+        if is_in_doubt:
+            await self.executors.commits.submit(Leases(()))
+        try:
+            return await self.executors.read(partial(sends.read, start, end))
+        except Damaged:
+            return []
 
     def _prepare_append(self, messages: Sequence[Message]) -> int:
         """Forgets which queues were empty at the start. Returns the weight of the messages."""

@@ -47,6 +47,7 @@ _NEWER_LEASE_WINS = (
     " WHERE excluded.receive_number >= leases.receive_number"
 )
 _INSERT_CLAIMS = "INSERT OR REPLACE INTO claims (id, queue, tail, sequence, expires_ms, scope, dedup_id)"
+_INSERT_SENDS = "INSERT OR REPLACE INTO sends VALUES (?, ?, ?)"
 
 
 class LeasedIds:
@@ -183,6 +184,7 @@ class Writer:
             self._db.execute("BEGIN IMMEDIATE")
             self._insert_messages(plan)
             self._insert_claims(plan)
+            self._insert_sends(plan)
             self._lease(plan.leases)
             self._delete(plan.deleted)
             self._work(plan)
@@ -210,6 +212,11 @@ class Writer:
     def _insert_claims(self, plan: Plan) -> None:
         for _ in sql.insert(self._db, _INSERT_CLAIMS, plan.claims):
             pass
+
+    def _insert_sends(self, plan: Plan) -> None:
+        for place, row in plan.sends.items():
+            if plan.results[place] is None:
+                self._db.execute(_INSERT_SENDS, row)
 
     def _delete(self, addresses: Sequence[int]) -> None:
         """Deletes by id and tail: an address of an earlier process whose clock was ahead must not hit a younger

@@ -299,7 +299,7 @@ async def test_a_stop_just_after_new_work_ends(home: SqliteHome, make: Maker, st
     """On Python 3.11 upkeep missed being cancelled in one of these steps, and the store was never closed."""
     store = await home.open()
     await store._maintenance.rest()
-    upkeep = Maintenance(store.executors)
+    upkeep = Maintenance(store.executors, store.recent_sends, store._clock)
     upkeep.start([], [])
     await upkeep.rest()
 

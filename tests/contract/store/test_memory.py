@@ -11,6 +11,7 @@ from tests.contract.store.catalog_suite import CatalogContract
 from tests.contract.store.dedup_suite import LocalClaimContract
 from tests.contract.store.home import Store
 from tests.contract.store.leases_suite import LeaseContract, MoveContract
+from tests.contract.store.retries_suite import RetryContract
 from tests.contract.store.shards_suite import ShardContract
 from tests.contract.store.suite import StoreContract
 from tests.contract.store.topics_suite import TopicContract
@@ -38,6 +39,12 @@ class MemoryHome:
 class TestMemoryStore(
     StoreContract, LeaseContract, MoveContract, LocalClaimContract, CatalogContract, ShardContract, TopicContract
 ):
+    @pytest.fixture
+    def home(self, clock: ManualClock) -> MemoryHome:
+        return MemoryHome(clock)
+
+
+class TestRetries(RetryContract):
     @pytest.fixture
     def home(self, clock: ManualClock) -> MemoryHome:
         return MemoryHome(clock)

@@ -1,0 +1,197 @@
+"""Remembers which call stored each recent message, so that one server can answer an SDK's retry (`cqs.invocation`).
+
+The records form a log. A durable store writes those of one append as one row, in the commit of their messages. A row's
+position is the number of bytes that the log had taken with it, so the newest BYTES_MAX are a range of positions.
+
+    record    key (16) │ queue uid and generation (8) │ shard (2) │ attempt (1) │ n (1) │ address (16) │ origin (n)
+
+In memory the records stay packed, at a quarter of the size of a dictionary. The log is cut into segments, which are
+dropped whole, and each segment into buckets by the key's first byte. The rows of earlier runs, and of appends with an
+unknown outcome, are read once, when the next retry arrives.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import NamedTuple
+
+import structlog
+
+from cqs import ids
+from cqs.clock import Clock
+from cqs.errors import CqsError, StoreUnavailable
+from cqs.invocation import WINDOW_MS, Invocation
+from cqs.message import Message
+from cqs.queue import GENERATION_BITS, Queue
+from cqs.store.interface import SendRow
+
+BYTES_MAX = 64 << 20
+SEGMENT_BYTES = 2 << 20
+PAGE_BYTES = 128 << 10
+"""How much of the log one read returns."""
+MATCHES_MAX = 16
+"""A key with more records than this is not that of one call."""
+REREAD_S = 1.0
+_RECORD = struct.Struct(">16sQHBB16s")
+_PREFIX = struct.Struct(">16sQ")
+_ORIGIN_SIZE_AT, _ADDRESS_BYTES = 27, 16
+_FAILED = 0
+"""Stands for the attempt's number in the record of a first attempt that failed. Such records are only in memory."""
+_log = structlog.get_logger("cqs.store")
+
+Parts = Sequence[tuple[Queue, Sequence[Message]]]
+ReadRows = Callable[[int, int, bool], Awaitable[Sequence[bytes]]]
+
+
+class StoredSend(NamedTuple):
+    """Describes the message that an attempt stored."""
+
+    shard: int
+    attempt: int
+    address: int
+    origin: int
+
+
+@dataclass(slots=True)
+class _Segment:
+    written_ms: int = 0
+    buckets: defaultdict[int, bytearray] = field(default_factory=lambda: defaultdict(bytearray))
+
+
+class RecentSends:
+    """Holds the log of one store. Belongs to the event loop."""
+
+    def __init__(self, clock: Clock, read_rows: ReadRows | None = None) -> None:
+        """`read_rows(start, end, is_in_doubt)` returns the records of the rows with start < position ≤ end. If they are
+        in doubt, it first waits for the accepted writes: the append of a caller who has left may be under way."""
+        self._clock, self._read_rows = clock, read_rows
+        self._segments: defaultdict[int, _Segment] = defaultdict(_Segment)
+        self._end = self._resumed_at = 0
+        self._unread: list[tuple[int, int]] = []
+        self._reading = asyncio.Lock()
+        self._reread_s = float("-inf")
+
+    @property
+    def start(self) -> int:
+        """The position up to which rows are beyond BYTES_MAX."""
+        return self._end - BYTES_MAX
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of the records in memory."""
+        return sum(len(bucket) for segment in self._segments.values() for bucket in segment.buckets.values())
+
+    def resume(self, first: int | None, last: int | None) -> None:
+        """Continues a stored log, given its lowest and highest position, or None if it is empty."""
+        if first is not None and last is not None:
+            self._end = self._resumed_at = last
+            self._unread = [(first - 1, last)]
+
+    def begin(self, parts: Parts) -> SendRow | None:
+        """Returns the row to commit with these messages, if they need one. Pass it to `confirm` or `fail` later."""
+        records = _encode(parts)
+        if not records:
+            return None
+        self._end += len(records)
+        return self._end, self._clock.now_ms(), records
+
+    def confirm(self, row: SendRow) -> None:
+        """Adds the records of a row that is durable."""
+        position, at_ms, records = row
+        if (number := position // SEGMENT_BYTES) not in self._segments:
+            self.forget_old()
+        segment = self._segments[number]
+        segment.written_ms = at_ms
+        buckets, start, size = segment.buckets, 0, _RECORD.size
+        last = len(records) - size
+        while start <= last:
+            end = start + size + records[start + _ORIGIN_SIZE_AT]
+            buckets[records[start]] += records[start:end]
+            start = end
+
+    def fail(self, row: SendRow, error: BaseException) -> None:
+        """Has the row looked for in the store, unless the error says that it is not there."""
+        if not isinstance(error, StoreUnavailable):
+            position, _, records = row
+            self._unread.append((position - len(records), position))
+
+    def add_failed(self, parts: Parts) -> None:
+        """Notes the first attempts among these messages, whose send failed. If another call has the same key, their
+        retries must not be answered with its message."""
+        first = [(queue, [m for m in own if m.invocation and not m.invocation.is_repeat]) for queue, own in parts]
+        if records := _encode(first, is_failed=True):
+            self._end += len(records)
+            self.confirm((self._end, self._clock.now_ms(), records))
+
+    def forget_old(self) -> None:
+        """Drops the segments that are older than the window, or begin beyond BYTES_MAX."""
+        now_ms = self._clock.now_ms()
+        for number, segment in list(self._segments.items()):
+            if number * SEGMENT_BYTES < self.start or now_ms - segment.written_ms > WINDOW_MS:
+                del self._segments[number]
+        self._unread = [one for one in self._unread if one[1] > self.start]
+
+    async def catch_up(self) -> None:
+        """Reads the rows that memory lacks. If that fails, retries are stored again until a later call succeeds."""
+        if self._read_rows is None or not self._unread:
+            return
+        async with self._reading:
+            while self._unread and self._clock.monotonic_s() >= self._reread_s:
+                start, end = wanted = self._unread[-1]
+                page_start = max(start, end - PAGE_BYTES)
+                try:
+                    found = await self._read_rows(page_start, end, end > self._resumed_at)
+                except CqsError as error:
+                    _log.warning("retrying", step="read the recent sends", reason=str(error), after_ms=REREAD_S * 1_000)
+                    self._reread_s = self._clock.monotonic_s() + REREAD_S
+                    return
+                if wanted in self._unread:
+                    self._unread.remove(wanted)
+                    if page_start > max(start, self.start):
+                        self._unread.append((start, page_start))
+                    self.confirm((end, self._clock.now_ms(), b"".join(found)))
+
+    def find(self, queue: Queue, invocation: Invocation) -> StoredSend | None:
+        """Returns the message that another attempt at this call stored in the queue, since its last purge and within
+        the window. Two attempts with one key and one number are two calls: then nothing tells which is meant, and the
+        result is None."""
+        matches = list(islice(self._search(_PREFIX.pack(invocation.key, _get_scope(queue))), MATCHES_MAX + 1))
+        addresses = {invocation.attempt: 0}
+        for one in matches:
+            if addresses.setdefault(max(one.attempt, 1), one.address) != one.address:
+                return None
+        oldest = ids.first_at(self._clock.now_ms() - WINDOW_MS)
+        stored = (one for one in matches if one.attempt != _FAILED and one.address >= oldest)
+        return next(stored, None) if len(matches) <= MATCHES_MAX else None
+
+    def _search(self, prefix: bytes) -> Iterator[StoredSend]:
+        for segment in self._segments.values():
+            bucket, end = segment.buckets.get(prefix[0], b""), 0
+            while 0 <= (start := bucket.find(prefix, end)) <= len(bucket) - _RECORD.size:
+                _, _, shard, attempt, origin_size, address = _RECORD.unpack_from(bucket, start)
+                end = start + _RECORD.size
+                origin = int.from_bytes(bucket[end : end + origin_size])
+                yield StoredSend(shard, attempt, int.from_bytes(address), origin)
+
+
+def _get_scope(queue: Queue) -> int:
+    """Identifies the queue between two purges. It leaves out the shard, since a retry may be routed to another."""
+    return queue.uid << GENERATION_BITS | queue.generation
+
+
+def _encode(parts: Iterable[tuple[Queue, Sequence[Message]]], *, is_failed: bool = False) -> bytes:
+    records, pack = [], _RECORD.pack
+    for queue, messages in parts:
+        scope, shard = _get_scope(queue), queue.shard
+        for message in messages:
+            if (call := message.invocation) is not None:
+                attempt, address = _FAILED if is_failed else call.attempt, message.address.to_bytes(_ADDRESS_BYTES)
+                records.append(pack(call.key, scope, shard, attempt, call.origin and _ADDRESS_BYTES, address))
+                if call.origin:
+                    records.append(call.origin.to_bytes(_ADDRESS_BYTES))
+    return b"".join(records)

@@ -1,0 +1,34 @@
+"""Retried sends on SQLite."""
+
+import sqlite3
+
+import pytest
+
+from cqs.errors import OutcomeUnknown
+from tests.contract.sqlite.home import BrokenConnection, SqliteHome
+from tests.contract.store.retries_suite import DurableRetryContract, attempt, serve
+
+
+class TestRetries(DurableRetryContract):
+    @pytest.mark.parametrize("is_committed", [True, False])
+    async def test_after_an_unknown_outcome_the_file_decides(self, bench, is_committed):
+        queue = await bench.create("q")
+        await bench.send(queue, "earlier")
+        await bench.store.swept()
+        BrokenConnection(bench.store, "COMMIT", sqlite3.SQLITE_IOERR_FSYNC, is_done_first=is_committed)
+        with pytest.raises(OutcomeUnknown):
+            await attempt(bench, queue, 1)
+
+        await attempt(bench, queue, 2)
+
+        await bench.repair()
+        assert sorted(await bench.drain(queue)) == ["a", "earlier"]
+
+
+async def test_the_writer_process_stores_the_keys(tmp_path, clock):
+    home = SqliteHome(tmp_path / "data", clock, has_writer_process=True)
+    bench = await serve(await home.open(), clock)
+    await attempt(bench, await bench.create("q"), 1)
+    await home.close()
+
+    assert home.ask("SELECT length(records) FROM sends") == [(44,)]
