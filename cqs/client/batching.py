@@ -10,6 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 
+from cqs.client.attempts import HISTORY, History, resume
 from cqs.client.caller import Caller
 from cqs.client.errors import CallFailed
 from cqs.client.wire import encode_members
@@ -56,6 +57,9 @@ class Entry(msgspec.Struct):
     members: bytes
     may_repeat: bool
     outcome: PendingResult
+    history: History | None = msgspec.field(default_factory=HISTORY.get)
+    """That of the caller's retry loop. It applies only while the entry is alone, since the same body could otherwise
+    hold the entries of other callers than before."""
 
 
 class Backlog:
@@ -113,9 +117,10 @@ class BatchCaller(Caller):
         body = b"%b[%b]}" % (backlog.head, entries)
         repeatable = [entry for entry in batch if entry.may_repeat]
         try:
-            answer = await self._request(
-                action.name, backlog.queue_url, body, action.result, may_repeat=len(repeatable) == len(batch)
-            )
+            with resume(batch[0].history if len(batch) == 1 else None):
+                answer = await self._request(
+                    action.name, backlog.queue_url, body, action.result, may_repeat=len(repeatable) == len(batch)
+                )
         except CallFailed as error:
             if error.code in _ENTRY_ERRORS and len(batch) > 1:
                 for entry in batch:

@@ -7,7 +7,8 @@
 | is in doubt: no response, or status 5xx | only if doing it twice is as good as doing it once |
 | was refused | never |
 
-So the client never makes two messages of one send: unlike AWS's SDKs, it leaves that choice to its caller.
+So the client never makes two messages of one send: unlike AWS's SDKs, it leaves that choice to its caller. Its
+attempts are numbered like theirs, but it cannot know whether the server will recognize a retry.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from typing import Any, TypeVar
 
 from cqs.action_table import ACTIONS
 from cqs.client import sns
+from cqs.client.attempts import History, find_attempts, resume
 from cqs.client.errors import CallFailed
 from cqs.client.failover import Failover
 from cqs.client.options import Settings
@@ -88,8 +90,13 @@ class Caller(ABC):
         return await self._request_sns(action, members)
 
     async def _request_sns(self, action: str, members: Mapping[str, object]) -> dict[str, Any]:
+        body = sns.encode_members(action, members)
+        attempts = find_attempts(action, body)
+
         async def attempt(settings: Settings) -> dict[str, Any]:
-            response = await self._exchange(settings, sns.build_request(settings, action, members), TIMEOUT_S)
+            response = await self._exchange(
+                settings, sns.build_request(settings, body, attempts.build_headers()), TIMEOUT_S
+            )
             return sns.decode_result(settings, response, action)
 
         return await self._repeat(attempt, may_repeat=False)
@@ -99,12 +106,15 @@ class Caller(ABC):
     ) -> T:
         """Calls an action of SQS with retries, and decodes its result. `queue_url` is empty if it names no queue.
         Raises the last attempt's CallFailed."""
-        timeout_s = TIMEOUT_S + wait_s
+        timeout_s, attempts = TIMEOUT_S + wait_s, find_attempts(action, body)
 
         async def attempt(settings: Settings) -> T:
+            headers = attempts.build_headers()
             if settings.is_zero_hop and action in _ROUTED:
-                return await self._attempt_at_node(settings, action, queue_url, body, result, timeout_s)
-            response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
+                return await self._attempt_at_node(
+                    settings, action, queue_url, body, result, timeout_s, headers=headers
+                )
+            response = await self._exchange(settings, build_request(settings, action, body, headers), timeout_s)
             return decode_result(settings, response, result)
 
         return await self._repeat(attempt, may_repeat=may_repeat)
@@ -131,11 +141,20 @@ class Caller(ABC):
             backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
 
     async def _attempt_at_node(
-        self, given: Settings, action: str, queue_url: str, body: bytes, result: type[T], timeout_s: float
+        self,
+        given: Settings,
+        action: str,
+        queue_url: str,
+        body: bytes,
+        result: type[T],
+        timeout_s: float,
+        *,
+        headers: str,
     ) -> T:
         """Makes one attempt at the queue's node. It passes over only the nodes that take no connection, and so writes
         the request at most once."""
         routes, passed = self._routes[given], []
+        headers += _ASK_VERSION
         if routes.is_refresh_due:
             self._start_refresh()
         while True:
@@ -143,7 +162,7 @@ class Caller(ABC):
             if route in passed:
                 route = given
             try:
-                response = await self._exchange(route, build_request(route, action, body, _ASK_VERSION), timeout_s)
+                response = await self._exchange(route, build_request(route, action, body, headers), timeout_s)
                 break
             except BaseException as error:  # Also a cancellation: the caller may have given up on a node that hangs.
                 routes.note_failure(route)
@@ -171,10 +190,11 @@ class Caller(ABC):
 async def call_until(caller: Caller, deadline_s: float, call: Callable[[], Awaitable[T]], may_repeat: bool) -> T:
     """Runs `call`, which uses `caller`, until `time.monotonic` reaches the deadline. With `may_repeat`, it is run again
     after each transient failure. Raises CallFailed, which is in doubt if any run was."""
-    failure, is_in_doubt = None, False
+    failure, is_in_doubt, history = None, False, History() if may_repeat else None
     while time.monotonic() < deadline_s:
         try:
-            return await caller._limit_time(deadline_s, call)
+            with resume(history):
+                return await caller._limit_time(deadline_s, call)
         except TimeoutError:
             is_in_doubt = True
             break

@@ -18,12 +18,17 @@ _LISTS = ("Topics", "Subscriptions", "Tags", "Successful", "Failed")
 _NOT_SERVED = ("InvalidAction", "NoSuchVersion")
 
 
-def build_request(settings: Settings, action: str, members: Mapping[str, object]) -> bytes:
-    """Returns the HTTP request for an action of SNS. Members are texts, and lists and dictionaries of them; those that
+def encode_members(action: str, members: Mapping[str, object]) -> bytes:
+    """Returns the form for an action of SNS. Members are texts, and lists and dictionaries of them; those that
     are None are left out."""
     fields = list(_flatten("", {"Action": action, "Version": _VERSION, **members}))
+    return urlencode(fields, errors="surrogatepass").encode()
+
+
+def build_request(settings: Settings, body: bytes, unsigned: str) -> bytes:
+    """Returns the HTTP request for a form. `unsigned` has further header lines."""
     headers = {"Host": settings.authority, "Content-Type": "application/x-www-form-urlencoded"}
-    return build_post(settings, "sns", headers, urlencode(fields, errors="surrogatepass").encode())
+    return build_post(settings, "sns", headers, body, unsigned)
 
 
 def decode_result(settings: Settings, response: Response, action: str) -> dict[str, Any]:

@@ -12,6 +12,7 @@ import click
 
 from cqs.action_table import ACTIONS
 from cqs.client import CallFailed, Client, Keys
+from cqs.client.attempts import History, resume
 from cqs.client.blocking import BlockingActions, finish
 from cqs.client.options import Options, Settings
 from cqs.util.terminal import escape_text
@@ -55,7 +56,7 @@ class _RetryingActions(BlockingActions):
         return self._retry(action, partial(super()._request_sns, action, members))
 
     def _retry(self, action: str, call: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
-        may_repeat = action in _REPEATABLE
+        may_repeat, history = action in _REPEATABLE, History()
         until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
         while True:
             if self._find_keys is not None:
@@ -63,7 +64,8 @@ class _RetryingActions(BlockingActions):
                 for endpoint in self._settings.endpoints:
                     endpoint.keys = keys
             try:
-                result = finish(call())
+                with resume(history):
+                    result = finish(call())
             except CallFailed as error:
                 self._has_answered |= bool(error.status)
                 may_pass = self._has_answered and error.is_transient and not _is_not_implemented(action, error)

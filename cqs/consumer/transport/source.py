@@ -11,12 +11,14 @@ import asyncio
 import itertools
 import random
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
 import structlog
 
 from cqs.client import AsyncClient, CallFailed
+from cqs.client.attempts import History, resume
 from cqs.consumer.job import DuplicateJob, PreparedJob
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
@@ -32,6 +34,8 @@ TRACEBACK_BYTES_MAX = 8_000
 CHANGES_MAX = 100
 """The most changes in one call."""
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
+UNANSWERED_MAX = 16
+"""The most receives in doubt that wait to be retried."""
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
 _log = structlog.get_logger("cqs.consumer")
@@ -65,6 +69,14 @@ class Change(NamedTuple):
         return entry
 
 
+class _Receive(NamedTuple):
+    """Holds what the attempts at one receive have in common."""
+
+    count_max: int
+    wait_s: int
+    history: History
+
+
 class Source:
     """Receives messages from one pool, and sends the changes of their leases in batches."""
 
@@ -94,6 +106,7 @@ class Source:
         self._sending = 0
         self._forwarding: set[asyncio.Task[None]] = set()
         self._pause_s = 0.0
+        self._unanswered: deque[_Receive] = deque(maxlen=UNANSWERED_MAX)
 
     @property
     def unacknowledged(self) -> int:
@@ -107,18 +120,23 @@ class Source:
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Leases up to `count` messages, and tells the keeper of them. Raises NotAPool or CallFailed."""
         self._url = self._url or await self._open()
+        receive = self._choose_receive(count, wait_s)
+        is_retry = bool(receive.history)
         try:
-            answer = await self.client.call(
-                "ReceiveMessage",
-                wait_s=wait_s,
-                QueueUrl=self._url,
-                MaxNumberOfMessages=count,
-                WaitTimeSeconds=wait_s,
-                VisibilityTimeout=self._lease_s,
-                MessageSystemAttributeNames=self._system_attributes,
-                MessageAttributeNames=(*self._message_attributes, REQUIRE_LEASE),
-            )
+            with resume(receive.history):
+                answer = await self.client.call(
+                    "ReceiveMessage",
+                    wait_s=receive.wait_s,
+                    QueueUrl=self._url,
+                    MaxNumberOfMessages=receive.count_max,
+                    WaitTimeSeconds=receive.wait_s,
+                    VisibilityTimeout=self._lease_s,
+                    MessageSystemAttributeNames=self._system_attributes,
+                    MessageAttributeNames=(*self._message_attributes, REQUIRE_LEASE),
+                )
         except CallFailed as error:
+            if error.is_in_doubt or (is_retry and error.is_transient):
+                self._unanswered.append(receive)
             if error.is_not_found:
                 self._url = await self._open()
             raise
@@ -127,6 +145,15 @@ class Source:
         if self.keeper:
             self.keeper.add(self.location, [message["ReceiptHandle"] for message in messages])
         return messages
+
+    def _choose_receive(self, count: int, wait_s: int) -> _Receive:
+        """Returns a receive in doubt that keeps within these limits, or else a new one. The server answers a retry with
+        the messages that it has leased, which would otherwise stay hidden until their leases end."""
+        for one in self._unanswered:
+            if one.count_max <= count and one.wait_s <= wait_s:
+                self._unanswered.remove(one)
+                return one
+        return _Receive(count, wait_s, {})
 
     def change(self, handle: str, change: Change) -> None:
         """Queues a change of a lease for `send_changes`, in place of any that is not yet sent."""
