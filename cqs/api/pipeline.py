@@ -26,7 +26,7 @@ performed twice.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Coroutine, Sequence
+from collections.abc import Awaitable, Collection, Coroutine, Sequence
 from functools import partial
 from itertools import chain, islice
 from time import perf_counter_ns
@@ -418,11 +418,17 @@ class Pipeline:
 
         try:
             on_empty = park if may_park else None
+            if engine.tuning.is_retry_dedup_on:
+                invocations = tuple([read_invocation(call.request, call.head, call.caller) for call in group.calls])
+                if any(invocations):
+                    options = msgspec.structs.replace(options, invocations=invocations)
             shares = await receive.receive_for_all(engine, queue, options, len(group.calls), on_empty=on_empty)
-            found = iter(messages.to_messages(given, list(chain.from_iterable(shares))))
-            for own in shares:
+            if shares and max(shares) >= len(shares):
+                _move_to_front(group, shares)
+            found = iter(messages.to_messages(given, list(chain.from_iterable(shares.values()))))
+            for own in shares.values():
                 output = list(islice(found, len(own)))
-                release = partial(receive.release, engine, queue, own)
+                release = partial(receive.release, engine, queue, own) if own else None
                 reply = _write_result(
                     _RECEIVE, ReceiveMessageResult(messages=output), dispatcher.request_ids.next(), release
                 )
@@ -567,6 +573,11 @@ def _to_delete_outputs(writes: Sequence[_Write], results: Sequence[delete.Errors
         else:
             outputs += result
     return outputs
+
+
+def _move_to_front(group: _Group, indexes: Collection[int]) -> None:
+    others = [call for index, call in enumerate(group.calls) if index not in indexes]
+    group.calls = [group.calls[index] for index in indexes] + others
 
 
 def _take_calls(group: _Group, count: int = CALLS_MAX) -> list[_Call]:

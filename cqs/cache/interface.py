@@ -33,6 +33,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.cache.overflow import Overflow
+from cqs.invocation import Invocation
 from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard as Shard
@@ -145,6 +146,15 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     (`cqs.cache.wakeups`)."""
     pool_version: int = 0
     """The version of the pool's settings that the caller knows, or 0 if the queue is no pool."""
+    invocations: tuple[Invocation | None, ...] = ()
+    """The calls that get equal shares of `count_max`, in order. They need a visibility timeout and no `request_id`. A
+    retry comes alone, and gets only what an earlier attempt still holds, if any (`cqs.cache.memory.attempts`)."""
+
+    @property
+    def retry(self) -> Invocation | None:
+        """The call, if it is a retry."""
+        first = self.invocations[0] if self.invocations else None
+        return first if first is not None and first.attempt > 1 else None
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -162,6 +172,8 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     hidden_until_ms: int
     is_pop: bool = False
     """The receive has deleted the message (`cqs.coherence.paths.pop_path`); never set by a cache."""
+    replaced_number: int = 0
+    """The receive number of the lease that a retry has taken over from an earlier attempt, or 0."""
 
     @property
     def ticket(self) -> Ticket:
@@ -189,6 +201,8 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     """How many due messages of a FIFO shard became ready first."""
     is_replay: bool = False
     """It repeats the answer to an earlier take with the same `request_id`."""
+    superseded: Sequence[int] = ()
+    """Addresses that were taken for an attempt whose retry has come. The caller gives back those among `received`."""
 
     @property
     def is_unfinished(self) -> bool:

@@ -12,7 +12,7 @@ a dead-letter queue. A poll of a paused queue takes nothing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
 from typing import TypeVar
@@ -24,6 +24,7 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.paths import pop_path
 from cqs.coherence.recovery.without_cache import FromStore
 from cqs.errors import UnsupportedOperation
+from cqs.invocation import Invocation
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import POPPED, Receipt
@@ -65,6 +66,9 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     """The number of receives that share this poll. Each has a take of its own, and their leases are stored together."""
     is_cache_only: bool = False
     """Whether the poll returns nothing, instead of reading the store, when the cache can't serve it."""
+    invocations: tuple[Invocation | None, ...] = ()
+    """The identity of each receive that shares this poll, if any has one. A retry polls alone, and gets the messages
+    that an earlier attempt still holds. They have no effect on a pop, or with an `attempt_id`."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -85,7 +89,10 @@ class Polled(msgspec.Struct, frozen=True):
     is_registered: bool = False
     """Whether the last take found the shard empty, and registered this node for a wake-up."""
     turns: Mapping[int, int] | None = None
-    """The number of the take that found each message, by address. It is None if there was only one take."""
+    """The number of the receive that each message was taken for, by address. If it is None, they are filled in
+    turn."""
+    superseded: Collection[int] = ()
+    """The numbers of the receives whose retry has come. They have got nothing, and must end."""
 
 
 _PollShard = Callable[[Engine, Queue, ReceiveRequest, TakeRequest], Awaitable[Polled]]
@@ -103,9 +110,11 @@ def poll(
     """Takes messages without waiting for new ones, all from one shard. `will_wait` says that the receive waits if this
     finds none; on a queue of several shards a waiting poll must then follow. `woken_for` is the shard to ask first."""
     settings, is_one_shard = queue.settings, queue.layout is None or queue.layout.readable == 1
+    visibility_ms = settings.visibility_ms if request.visibility_ms is None else request.visibility_ms
+    invocations = request.invocations if visibility_ms and not request.attempt_id else ()
     take = TakeRequest(
         count_max=request.count_max,
-        visibility_ms=settings.visibility_ms if request.visibility_ms is None else request.visibility_ms,
+        visibility_ms=visibility_ms,
         retention_ms=settings.retention_ms,
         receive_count_max=engine.registry.get_receives_max(queue),
         in_flight_max=engine.tuning.in_flight_max,
@@ -113,6 +122,7 @@ def poll(
         replay_ms=limits.ATTEMPT_WINDOW_MS,
         is_waiting=request.is_waiting or (will_wait and is_one_shard),
         pool_version=queue.pool_version,
+        invocations=invocations if request.turns == 1 else invocations[:1],
     )
     poll_shard: _PollShard = _poll_shard
     if request.is_pop or queue.is_single_delivery:
@@ -122,7 +132,9 @@ def poll(
                 "single delivery."
             )
         engine.coherence.pop_path.check_possible()
-        take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
+        take = msgspec.structs.replace(
+            take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="", invocations=()
+        )
         poll_shard = partial(_pop_shard, is_wanted)
     if queue.paused_until_ms and queue.is_paused(engine.clock.now_ms()):
         return _report_paused()
@@ -155,13 +167,13 @@ async def _poll_any_shard(
             router.record_drained(shard)
         return polled
 
-    first = None if take.request_id else router.pick(queue, woken_for)
+    first = None if take.request_id or take.retry else router.pick(queue, woken_for)
     result = Polled([]) if first is None else await ask(first)
-    if result.deliveries or will_wait:
+    if result.deliveries or result.superseded or will_wait:
         return result
     for shard in await router.find_ready(queue, take, woken_for):
         polled = await ask(shard)
-        if polled.deliveries:
+        if polled.deliveries or polled.superseded:
             return polled
         if polled.is_from_store or polled.is_over_limit:
             result = polled
@@ -181,9 +193,14 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
         taken = await read_path.take(queue, take, request.is_cache_only)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
-        turns = None
+        turns, found = None, taken.received
         if request.turns > 1 and take.visibility_ms:
-            taken, turns = await _take_turns(engine, queue, take, taken, request.turns)
+            taken, turns = await _take_turns(engine, queue, take, taken, request)
+        superseded: Collection[int] = ()
+        if taken.superseded:
+            turns = turns or _assign_turns(take, found)
+            superseded = {turns[address] for address in taken.superseded if address in turns}
+            taken = await _give_back_superseded(engine, queue, taken)
         if taken.dead:
             may_have_more = await redrive.dead_letter(engine, queue, taken.dead)
             taken = await redrive.stop_at_damage(engine, queue, taken, request.attempt_id)
@@ -196,29 +213,55 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             )
             if received:
                 polled = _deliver(engine, queue, request, received, started_ns, is_from_store=False)
-                return polled if turns is None else msgspec.structs.replace(polled, turns=turns)
-        elif not (may_have_more or await read_path.wait_for_more(queue, taken)):
+                if turns is None and take.invocations and len(received) < len(found):
+                    turns = _assign_turns(take, found)
+                return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
+        if superseded:
+            return Polled([], turns=turns, superseded=superseded)
+        if not (taken.received or may_have_more or await read_path.wait_for_more(queue, taken)):
             return _report_nothing(take, taken)
     return Polled([])
 
 
+def _assign_turns(take: TakeRequest, received: Sequence[Received]) -> dict[int, int]:
+    """Returns `Polled.turns` as the cache has recorded them. If a receive got a message of another's share, the
+    other's retry would get it too."""
+    each = take.count_max // len(take.invocations)
+    return {one.address: index // each for index, one in enumerate(received)}
+
+
+async def _give_back_superseded(engine: Engine, queue: Queue, taken: Taken) -> Taken:
+    """Makes the messages ready again that were taken for nobody, and returns the take without them."""
+    if unwanted := [one for one in taken.received if one.address in taken.superseded]:
+        await engine.coherence.releases.give_back(queue, unwanted)
+    wanted = [one for one in taken.received if one.address not in taken.superseded]
+    return msgspec.structs.replace(taken, received=wanted)
+
+
 async def _take_turns(
-    engine: Engine, queue: Queue, take: TakeRequest, first: Taken, count: int
+    engine: Engine, queue: Queue, take: TakeRequest, first: Taken, request: ReceiveRequest
 ) -> tuple[Taken, dict[int, int]]:
     """Repeats a take until it finds nothing, or dead letters; a remote cache gets all repeats in one round trip.
     Returns all as one take, and `Polled.turns`. If a message was taken twice, its first lease is over or lost."""
-    repeat, takes = partial(engine.coherence.read_path.take, queue, take, is_cache_only=True), [first]
+
+    def repeat(turn: int) -> Awaitable[Taken | FromStore]:
+        own = msgspec.structs.replace(take, invocations=request.invocations[turn : turn + 1])
+        return engine.coherence.read_path.take(queue, own, is_cache_only=True)
+
+    takes, count = [first], request.turns
     if engine.tuning.is_local:
         while len(takes) < count and takes[-1].received and not takes[-1].dead:
-            if isinstance(taken := await repeat(), FromStore):
+            if isinstance(taken := await repeat(len(takes)), FromStore):
                 break
             takes.append(taken)
     elif first.received and not first.dead:
-        takes += [one for one in await asyncio.gather(*[repeat() for _ in range(1, count)]) if isinstance(one, Taken)]
+        others = await asyncio.gather(*map(repeat, range(1, count)))
+        takes += [one if isinstance(one, Taken) else Taken(received=[]) for one in others]
     turns = {one.address: turn for turn, some in enumerate(takes) for one in some.received}
     received = [one for turn, some in enumerate(takes) for one in some.received if turns[one.address] == turn]
     dead = {one.address: one for some in takes for one in some.dead}
-    return msgspec.structs.replace(takes[-1], received=received, dead=list(dead.values())), turns
+    superseded = [one for turn, some in enumerate(takes) for one in some.superseded if turns.get(one) == turn]
+    return msgspec.structs.replace(takes[-1], received=received, dead=list(dead.values()), superseded=superseded), turns
 
 
 async def _pop_shard(
@@ -297,6 +340,9 @@ def _deliver(
     if deliveries:
         if not received[0].is_pop:
             engine.coherence.read_path.check_serving()  # The node may have been paused since the take.
-            engine.listener.received(queue, received, is_from_store=is_from_store, receiver_id=request.receiver_id)
+            if received[0].replaced_number:
+                engine.listener.receive_replayed(queue, received, request.receiver_id)
+            else:
+                engine.listener.received(queue, received, is_from_store=is_from_store, receiver_id=request.receiver_id)
         engine.metrics.queues.meet(queue).receive_times.observe(perf_counter_ns() - started_ns)
     return Polled(deliveries, is_from_store=is_from_store)

@@ -72,8 +72,9 @@ async def receive_for_all(
     *,
     may_wait: bool = False,
     on_empty: Callable[[], None] | None = None,
-) -> list[list[Delivery]]:
-    """Serves `count` equal receives, and returns the messages of each that has some. Raises as `receive`.
+) -> dict[int, list[Delivery]]:
+    """Serves `count` equal receives, and returns the messages of each that has some, by its number and in that order.
+    One whose retry has come is among them, with none. Raises as `receive`.
 
     Several receives must be joinable, and may not wait. Without `may_wait` it polls once if the permit is free. A
     receive for which it then finds nothing has not been counted, and goes on with `receive`. `on_empty` is then called
@@ -89,15 +90,15 @@ async def receive_for_all(
             request = replace(request, is_cache_only=True)
     wait_ms = get_wait_ms(queue, request) if may_wait else 0
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
-    is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
+    is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue, request)
     permit, size = request.permit, each * count * limits.MESSAGE_SIZE_MAX
     try:
         if permit is not None and not is_empty and not permit.try_acquire(size):
             if not may_wait:
-                return []
+                return {}
             await permit.wait(size)
             if not is_still_wanted():
-                return []
+                return {}
             queue = get_current(engine, queue)
         if is_empty:
             polled = Polled([])
@@ -111,10 +112,12 @@ async def receive_for_all(
                 has_missed = engine.waiters.unwatch(queue.uid, missed)
             is_empty = polled.is_registered and not has_missed and get_current(engine, queue) == queue
         deliveries = polled.deliveries
+        if not deliveries and polled.superseded:
+            return _split_by_turn(polled)
         if not deliveries and not may_wait:
             if is_empty and on_empty is not None:
                 on_empty()
-            return []
+            return {}
         if not deliveries and wait_ms:
             wait_ms = engine.waiters.limit_wait_ms(wait_ms)
             deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
@@ -126,19 +129,24 @@ async def receive_for_all(
     if not deliveries:
         engine.listener.received_nothing(queue)
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
-        return []
+        return {}
     engine.metrics.unserved.by_uid.pop(queue.uid, None)
     if queue.layout is not None and not polled.is_from_store and not _may_have_paused(engine, queue, asked_ms):
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
-    if (turns := polled.turns) is not None:
-        by_turn: dict[int, list[Delivery]] = {}
-        for one in deliveries:
-            by_turn.setdefault(turns[one.received.address], []).append(one)
-        return list(by_turn.values())
     if count == 1:  # A repeated attempt gets all that its first got, however many it asks for.
-        return [deliveries]
-    return [deliveries[start : start + each] for start in range(0, len(deliveries), each)]
+        return {0: deliveries}
+    if polled.turns is not None:
+        return _split_by_turn(polled)
+    return {start // each: deliveries[start : start + each] for start in range(0, len(deliveries), each)}
+
+
+def _split_by_turn(polled: Polled) -> dict[int, list[Delivery]]:
+    assert polled.turns is not None
+    by_turn: dict[int, list[Delivery]] = {turn: [] for turn in polled.superseded}
+    for one in polled.deliveries:
+        by_turn.setdefault(polled.turns[one.received.address], []).append(one)
+    return dict(sorted(by_turn.items()))
 
 
 async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], attempt_id: str = "") -> None:
@@ -174,7 +182,9 @@ def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
     return queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
 
 
-def _is_known_empty(engine: Engine, queue: Queue) -> bool:
+def _is_known_empty(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:
+    if any(one and one.is_repeat for one in request.invocations):  # Its messages are in flight.
+        return False
     return engine.coherence.router.is_known_empty(queue) and engine.coherence.read_path.gets_wakeups(queue)
 
 
@@ -211,7 +221,7 @@ async def _wait(
                 polled = await poll(engine, current, request, is_still_wanted, woken_for=woken_for)
             owes_wakeup = bool(polled.deliveries) and not read_path.gets_wakeups(current)
             left_s = deadline_s - clock.monotonic_s()
-            if polled.deliveries or left_s <= 0 or waiter.is_over:
+            if polled.deliveries or polled.superseded or left_s <= 0 or waiter.is_over:
                 return polled.deliveries
             must_poll = polled.is_from_store or polled.is_over_limit
             sleep_s = min(left_s, POLL_S * engine.waiters.count(queue.uid)) if must_poll else left_s

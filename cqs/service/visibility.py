@@ -3,6 +3,9 @@ acknowledged change is durable, so that a consumer's heartbeat survives a crash.
 
 On a standard queue any receipt handle of the message changes its present lease, even an old one (as on SQS). On a FIFO
 queue only the handle of the current lease may.
+
+The retry of a change to 0 succeeds without effect if its lease is over. Its first attempt may have ended that lease,
+and the next one is another consumer's.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ from cqs.errors import (
     SqsError,
     StoreUnavailable,
 )
+from cqs.invocation import Invocation
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.engine import Engine
@@ -41,23 +45,29 @@ class _Change(NamedTuple):
     handle: str
     receipt: Receipt | None
     timeout_ms: int
+    is_repeat: bool
 
 
-async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> None:
+async def change(
+    engine: Engine, queue: Queue, handle: str, timeout_ms: int, invocation: Invocation | None = None
+) -> None:
     """Makes the message visible `timeout_ms` from now, or at once for 0. Raises ReceiptHandleIsInvalid,
     ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
     QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    error = (await change_batch(engine, queue, [(handle, timeout_ms)]))[0]
+    error = (await change_batch(engine, queue, [(handle, timeout_ms)], invocation))[0]
     if error is not None:
         raise error
 
 
-async def change_batch(engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]]) -> list[SqsError | None]:
+async def change_batch(
+    engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]], invocation: Invocation | None = None
+) -> list[SqsError | None]:
     """Changes several timeouts as `change` does, with one durable write for each shard. Returns the error of each, or
     None."""
     receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
     numbers = await engine.coherence.router.locate(queue, receipts)
-    wanted = [_Change(handle, receipt, ms) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]
+    is_repeat = invocation is not None and invocation.is_repeat
+    wanted = [_Change(handle, receipt, ms, is_repeat) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]
     return await call_by_shard(queue, numbers, wanted, partial(_change_in_shard, engine))
 
 
@@ -74,7 +84,8 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
                     errors.append(error)
                 else:
                     errors.append(None)
-                    done.append((receipt, now_ms + one.timeout_ms))
+                    if receipt is not None:
+                        done.append((receipt, now_ms + one.timeout_ms))
             if done:
                 await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
@@ -101,9 +112,9 @@ def reporting_changes(
             engine.listener.hidden(queue, receipt, until_ms)
 
 
-async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt:
-    """Begins the change of one lease, and returns its receipt."""
-    handle, receipt, timeout_ms = change
+async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt | None:
+    """Begins the change of one lease, and returns its receipt, or None if nothing is left to do."""
+    handle, receipt, timeout_ms, is_repeat = change
     if receipt is None:
         raise ReceiptHandleIsInvalid(handle)
     if timeout_ms and now_ms + timeout_ms > receipt.received_ms + limits.VISIBILITY_S_MAX * 1000:
@@ -114,6 +125,8 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
         )
     lease_path, address = engine.coherence.lease_path, receipt.address
     outcome = await lease_path.hide(queue, Ticket(address, receipt.receive_number), now_ms + timeout_ms)
+    if outcome is not Outcome.DONE and is_repeat and not timeout_ms:
+        return None
     if outcome is Outcome.STALE and queue.settings.is_fifo:
         raise ReceiptHandleExpired(handle)
     for _ in range(_LOOKUPS_MAX):

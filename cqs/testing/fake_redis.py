@@ -24,6 +24,7 @@ class FakeRedisServer:
         self.is_down = False
         self._life = 1
         self.capacity: int | None = None
+        self.memory_max = 0
         self._free_bytes = budget_bytes
 
     @property

@@ -129,8 +129,8 @@ async def test_a_message_that_is_taken_again_within_a_poll_is_delivered_once_wit
     with mock.patch.object(town.cache, "take", lose_the_first_lease):
         await list_codes(receives := [site.offer("ReceiveMessage", queue.name) for _ in range(2)])
 
-    assert [one.bodies for one in receives] == [["a"], []]
-    handle = receives[0].output["Messages"][0]["ReceiptHandle"]
+    assert [one.bodies for one in receives] == [[], ["a"]]
+    handle = receives[1].output["Messages"][0]["ReceiptHandle"]
     assert await list_codes([site.offer("DeleteMessage", queue.name, ReceiptHandle=handle)]) == [""]
 
 

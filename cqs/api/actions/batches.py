@@ -130,7 +130,8 @@ async def change_message_visibility_batch(
             failed.append(parameters.failed_entry(entry.id, error))
     if consumers := context.engine.consumers:
         consumers.count(queue, "ChangeMessageVisibilityBatch", len(request.entries))
-    answers = await visibility.change_batch(context.engine, queue, changes) if changes else []
+    invocation = context.read_invocation()
+    answers = await visibility.change_batch(context.engine, queue, changes, invocation) if changes else []
     done, refused = _split_outcomes(ids, answers)
     return ChangeMessageVisibilityBatchResult(
         successful=[ChangeMessageVisibilityBatchResultEntry(id=entry_id) for entry_id in done],

@@ -94,6 +94,8 @@ async def receive_message(
     options = parse_receive(request, queue, context.caller, context.permit, is_pop)
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
+    if invocation := context.read_invocation():
+        options = msgspec.structs.replace(options, invocations=(invocation,))
     wait_ms, began_ns = receive.get_wait_ms(queue, options), perf_counter_ns()
     if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
         left_ms = wait_ms - read_held_ms(context.head) - context.request.waited_ms
@@ -232,4 +234,4 @@ async def change_message_visibility(context: Context, request: ChangeMessageVisi
     timeout_ms = parameters.visibility_ms(request.visibility_timeout)
     if consumers := context.engine.consumers:
         consumers.count(queue, "ChangeMessageVisibility", 1)
-    await visibility.change(context.engine, queue, request.receipt_handle, timeout_ms)
+    await visibility.change(context.engine, queue, request.receipt_handle, timeout_ms, context.read_invocation())

@@ -34,6 +34,7 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.memory.attempts import Attempts
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.pool_shard import PoolShard
 from cqs.cache.memory.pops import KeptPops
@@ -63,6 +64,7 @@ class MemoryCache:
         self._tombstones = Tombstones(clock.now_ms())
         self._vesting = VestingIndex()
         self._kept_pops = KeptPops(clock)
+        self._attempts = Attempts()
         self._number_min = 0
         self.capacity: int | None = None
         """How many ready messages, and how many hidden ones, a shard should hold; None for no limit. Setting it
@@ -117,18 +119,27 @@ class MemoryCache:
         return held.residency
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        held = self._shards.get(shard)
+        held, now_ms = self._shards.get(shard), self._clock.now_ms()
+        if request.invocations and (retry := request.retry):
+            self._attempts.announce(retry, now_ms)
         if held is None:
             return Taken(received=[], residency=Residency.ABSENT)
-        taken = held.take(request, self._clock.now_ms())
+        if request.invocations:
+            taken = held.take_for_calls(request, self._attempts, now_ms)
+        else:
+            taken = held.take(request, now_ms)
         is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
         return replace(taken, is_low=True) if is_low else taken
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         found, now_ms = {}, self._clock.now_ms()
+        if retry := request.retry:
+            self._attempts.announce(retry, now_ms)
         for shard in shards:
             held = self._shards.get(shard)
             is_replay = held is not None and held.would_replay(request, now_ms)
+            if held is not None and retry:
+                is_replay = bool(held.find_held(retry, self._attempts, now_ms))
             if held is None or is_replay or not held.is_empty_for(request, now_ms):
                 found[shard] = is_replay
         return found

@@ -18,6 +18,8 @@ from copy import copy
 from heapq import heappop, heappush
 from math import inf
 
+from msgspec.structs import replace
+
 from cqs.cache.bodies import BodyBudget, cost
 from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, Received, State, Ticket
 from cqs.cache.memory.fifo import FifoReadyQueue
@@ -185,6 +187,13 @@ class Ledger:
         again.state = _IN_FLIGHT
         self.order.start(again, now_ms)
         self.hide(again, until_ms)
+
+    def renew(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
+        """Replaces the lease of a message in flight by one with the next receive number, and counts no receive."""
+        replaced = entry.receive_number
+        entry.receive_number = self.number = self.number + 1
+        self.hide(entry, until_ms)
+        return replace(to_received(entry, now_ms), replaced_number=replaced)
 
     def adopt(self, entry: Entry, leased: Entry, now_ms: int) -> None:
         """Puts a ready or in-flight message in flight under a lease that this shard did not issue."""

@@ -34,12 +34,14 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.memory.attempts import Attempts
 from cqs.cache.memory.ledger import Ledger
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.replays import Replays
 from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
 from cqs.cache.overflow import CHECK_MS, LOW_WATER, TOP_UP_LEASE_MS, Overflow
+from cqs.invocation import Invocation
 from cqs.sharding.shard import Shard
 
 PEEK_BATCH = 20_000
@@ -212,6 +214,21 @@ class MemoryShard:
         ledger.enqueue(due, now_ms)
         taken = self._take_ready(request, now_ms) if len(due) < REVEALED_MAX else Taken(received=[])
         return replace(taken, revealed=len(due))
+
+    def take_for_calls(self, request: TakeRequest, attempts: Attempts, now_ms: int) -> Taken:
+        """Takes for a request with invocations, and records what each gets."""
+        ledger, retry = self._ledger, request.retry
+        if retry and not self._is_outdated(request) and (held := self.find_held(retry, attempts, now_ms)):
+            taken = Taken(received=[ledger.renew(entry, now_ms + request.visibility_ms, now_ms) for entry in held])
+        else:
+            taken = self.take(request, now_ms)
+        if taken.received and (superseded := attempts.keep(request, taken.received, ledger, now_ms)):
+            return replace(taken, superseded=tuple(superseded))
+        return taken
+
+    def find_held(self, retry: Invocation, attempts: Attempts, now_ms: int) -> list[Entry]:
+        """Returns the messages that this retry would take over."""
+        return attempts.find_held(retry, self._ledger, now_ms) if self.residency is Residency.READY else []
 
     def _must_reveal(self, now_ms: int) -> bool:
         if not (self.shard.is_fifo and self._ledger.delayed and self.residency is Residency.READY):

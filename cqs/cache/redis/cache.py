@@ -50,6 +50,7 @@ from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
 from cqs.errors import CacheUnavailable
+from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 from cqs.util.coalescer import Coalescer
@@ -60,6 +61,8 @@ RETRY_REPLAY_MS = 5_000
 """How long the answer of a take without a request id is kept for our own retry."""
 SLOTS = 256
 """How many answers of this node's takes are kept at a time in each shard."""
+RECEIVES_BYTES_MAX, RECEIVES_SHARE = 64 << 20, 0.02
+"""The most that a server remembers for the retries of receives: in bytes, and as a share of its `maxmemory`."""
 ENTRIES_MAX, FIFO_MAX = 500, 100
 """Maximum number of messages per script. Larger puts, fills, lookups and (FIFO) reveals are split into several scripts,
 so that none blocks the server for long."""
@@ -69,6 +72,7 @@ _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STAL
 _EPOCH_BITS = 53
 
 T = TypeVar("T")
+_Calls = tuple[Invocation | None, ...]
 
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
@@ -142,22 +146,32 @@ class RedisCache:
         of dead and expired messages. Takes do not share a script where one large take differs from several small ones:
         with groups or zones, replays, or messages that stay ready. A script that found something has not registered the
         node, so a waiting take that got none of it is repeated alone."""
-        is_grouped = shard.is_fifo or request.pool_version
-        if is_grouped or request.request_id or not request.visibility_ms:
-            return await self._take(shard, request, request.count_max)
-        wanted = range(request.count_max)
-        taken, start = await self._coalescer.call((shard, request), wanted, partial(self._take_all, shard, request))
+        is_grouped, calls = shard.is_fifo or request.pool_version, request.invocations
+        if is_grouped or request.request_id or not request.visibility_ms or request.retry:
+            return await self._take(shard, request, request.count_max, calls)
+        key = shard, replace(request, invocations=()), len(calls)
+        wanted = [calls] * request.count_max
+        taken, start = await self._coalescer.call(key, wanted, partial(self._take_all, shard, request))
         if not start and len(taken.received) <= request.count_max:
             return taken
         own = taken.received[start : start + request.count_max]
         if request.is_waiting and start and not own and (taken.received or taken.dead or taken.expired):
-            return await self._take(shard, request, request.count_max)
+            return await self._take(shard, request, request.count_max, calls)
         return replace(taken, received=own, dead=[], expired=[]) if start else replace(taken, received=own)
 
-    def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[int]) -> Awaitable[Taken]:
-        return self._take(shard, request, len(wanted))
+    def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[_Calls]) -> Awaitable[Taken]:
+        """Joins equal takes. `wanted` has the calls of each take, once for each message that it asks for."""
+        return self._take(shard, request, len(wanted), sum(wanted[:: request.count_max], ()))
 
-    async def _take(self, shard: Shard, request: TakeRequest, count_max: int) -> Taken:
+    def _encode_calls(self, calls: _Calls, count_max: int) -> list[bytes | int]:
+        """Returns the arguments by which a script records these calls of SDKs."""
+        if not calls:
+            return []
+        bytes_max = min(RECEIVES_BYTES_MAX, int(RECEIVES_SHARE * self.server.memory_max) or RECEIVES_BYTES_MAX)
+        attempt = calls[0].attempt if calls[0] else 1
+        return [bytes_max, attempt, count_max // len(calls), *[one.key if one else b"" for one in calls]]
+
+    async def _take(self, shard: Shard, request: TakeRequest, count_max: int, calls: _Calls) -> Taken:
         request_id, replay_ms, slot = request.request_id.encode(), request.replay_ms, b""
         if not request_id:
             number = next(self._takes)
@@ -175,15 +189,15 @@ class RedisCache:
             request.pool_version,
         )
         freed = 0 if request.visibility_ms else count_max
-        revealed = 0
+        revealed, call_words = 0, self._encode_calls(calls, count_max)
         for _ in range(LOOKS_MAX):
             try:
-                reply = await self._free(_TAKE, shard, freed, *words)
+                reply = await self._free(_TAKE, shard, freed, *words, *call_words)
             except ConnectionLost:
                 try:
                     if not await self.server.regained():
                         raise
-                    reply = await self._free(_TAKE, shard, freed, *words)
+                    reply = await self._free(_TAKE, shard, freed, *words, *call_words)
                 except CacheUnavailable:
                     if slot:
                         self._retries.add(partial(self._undo_take, shard, words))
@@ -191,14 +205,17 @@ class RedisCache:
             received_ms, *received = cast("list[Any]", reply)
             if len(received) % 4 == 0:
                 return Taken(received=codec.decode_received(received, received_ms), revealed=revealed)
-            residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay = received.pop()
+            residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay, superseded, old = received.pop()
             revealed += due
             if not is_unfinished:
                 break
         if residency == b"o":
             return Taken(received=[], is_outdated=True)
+        leased = codec.decode_received(received, received_ms)
+        if old:
+            leased = [replace(one, replaced_number=int(number)) for one, number in zip(leased, old, strict=True)]
         return Taken(
-            received=codec.decode_received(received, received_ms),
+            received=leased,
             dead=codec.decode_received(dead, received_ms),
             expired=list(map(codec.decode_address, expired)),
             residency=codec.RESIDENCY[residency],
@@ -206,6 +223,7 @@ class RedisCache:
             is_low=bool(is_low),
             revealed=revealed,
             is_replay=bool(request.request_id and is_replay),
+            superseded=tuple(map(codec.decode_address, superseded)),
         )
 
     async def _undo_take(self, shard: Shard, words: Sequence[bytes | int]) -> None:
@@ -229,7 +247,8 @@ class RedisCache:
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version
-        found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words))
+        retry = self._encode_calls(request.invocations, request.count_max) if request.retry else ()
+        found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words, *retry))
         return {shards[index]: bool(is_replay) for index, is_replay in found}
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:

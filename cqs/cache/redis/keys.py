@@ -3,6 +3,7 @@
     cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
     cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
+    cqs:receives   cqs:receives:old                 what recent receives have taken, see `scripts/attempts.lua`
     cqs:calls                                       a counter for each node, see `call_counter`
     cqs:expiries   cqs:vesting[:<id>]:swept         on a server that may evict keys, see `expiry`
 
@@ -32,7 +33,8 @@ ORIGIN = b"cqs:origin"
 OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
 EXPIRIES, SWEPT_VESTING = b"cqs:expiries", b"cqs:vesting:swept"
 CALLS = b"cqs:calls"
-SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, CALLS, EXPIRIES, SWEPT_VESTING)
+RECEIVES = b"cqs:receives", b"cqs:receives:old"
+SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, CALLS, EXPIRIES, SWEPT_VESTING, *RECEIVES)
 """The keys that exist once on each server, and belong to no shard."""
 NEWS = b"cqs:news"
 """Channel that every node hears: `filled <shard>`, `ended <queue uid>`."""

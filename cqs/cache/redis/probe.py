@@ -95,6 +95,7 @@ class _Runner:
     """A `ScriptRunner` on a connection that need not be open to other callers yet."""
 
     capacity = None
+    memory_max = 0
 
     def __init__(self, send: Send, run_id: bytes) -> None:
         self._send = send

@@ -42,5 +42,9 @@ class ScriptRunner(Protocol):
         """Counts `count` more entries as using the server's memory, until that is next read."""
 
     @property
+    def memory_max(self) -> int:
+        """The server's `maxmemory` in bytes, or 0 if it has none."""
+
+    @property
     def capacity(self) -> int | None:
         """How many messages a shard should hold while memory is short, else None (`cqs.cache.interface.Window`)."""

@@ -94,7 +94,7 @@ class RedisServer:
         self._breaker = breaker
         self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
-        self._used_bytes = self._memory_max = self._new_entries = 0
+        self._used_bytes = self.memory_max = self._new_entries = 0
         self._look_s = look_s
         self._loops: list[asyncio.Task[None]] = []
         self._full, self._is_short = "", False
@@ -207,9 +207,9 @@ class RedisServer:
     @property
     def capacity(self) -> int | None:
         used_bytes = self._used_bytes + self._new_entries * ENTRY_BYTES
-        if not self._memory_max or used_bytes < TIGHT_SHARE * self._memory_max:
+        if not self.memory_max or used_bytes < TIGHT_SHARE * self.memory_max:
             return None
-        return max(CAPACITY_MIN, int(ENTRY_SHARE * self._memory_max - self._used_bytes) // (8 * ENTRY_BYTES))
+        return max(CAPACITY_MIN, int(ENTRY_SHARE * self.memory_max - self._used_bytes) // (8 * ENTRY_BYTES))
 
     async def report(self) -> ServerReport:
         if not self._is_answering:
@@ -301,10 +301,10 @@ class RedisServer:
 
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
-        self._memory_max, self._new_entries = read_memory_max(fields), 0
-        self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self._memory_max) or self._budget_bytes)
+        self.memory_max, self._new_entries = read_memory_max(fields), 0
+        self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self.memory_max) or self._budget_bytes)
         self._full, self._is_short = why_full(fields), is_short(fields)
-        limit = self._memory_max or int(fields.get("total_system_memory", 0))
+        limit = self.memory_max or int(fields.get("total_system_memory", 0))
         self._memory_ratio = self._used_bytes / limit if limit else 0.0
 
     async def _greet(self, send: Send) -> None:

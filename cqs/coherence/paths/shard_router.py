@@ -85,8 +85,9 @@ class ShardRouter:
         `woken_for`. Never raises."""
         shards = [queue.with_shard(number) for number in self.waiters.ready_shards.list_in_turn(queue)]
         active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
+        asked = list(map(shard_of, shards)) if request.retry else active  # Each server must learn of a retry.
         try:
-            found = await self.cache.find_ready(active, request) if active else {}
+            found = await self.cache.find_ready(asked, request) if asked else {}
         except CacheUnavailable:
             found = dict.fromkeys(active, False)
         wanted = [shard for shard in active if shard in found or self._is_doubted(shard)]

@@ -150,4 +150,5 @@ def _is_being_replaced(received: Received, stored: Mapping[int, Lease], own: Map
 
 
 def _is_foreign(received: Received, lease: Lease | None) -> bool:
-    return lease is not None and lease.receive_number != received.receive_number
+    own = received.receive_number, received.replaced_number or received.receive_number
+    return lease is not None and lease.receive_number not in own

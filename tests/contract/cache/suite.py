@@ -14,6 +14,7 @@ from cqs.cache.interface import QueueCache
 from cqs.pool import Pool
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
+from tests.contract.cache.attempts import AttemptRules
 from tests.contract.cache.bench import CacheBench
 from tests.contract.cache.browse import BrowseRules
 from tests.contract.cache.epochs import EpochRules
@@ -35,6 +36,7 @@ STANDARD, FIFO = Shard(1 << 60 | 5), Shard(1 << 60 | 6, is_fifo=True)
 
 class CacheContract(
     LeaseRules,
+    AttemptRules,
     StandardRules,
     FifoRules,
     PoolRules,

@@ -6,12 +6,14 @@ from collections import Counter
 
 import pytest
 import redis
+from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, TakeRequest
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.scripts import load
 from cqs.message import Message
 from cqs.testing.clock import ManualClock
+from tests.contract.cache.attempts import attempt
 from tests.contract.redis.world import FIFO, SHARD
 from tests.needs import needs
 
@@ -39,7 +41,7 @@ class Twins:
     """A `ScriptRunner` on two databases, the second without fast paths. Notifications are kept in a list, and nobody
     hears those for the node named `deaf`."""
 
-    run_id, capacity = b"1", None
+    run_id, capacity, memory_max = b"1", None, 100_000
 
     def __init__(self, process):
         self.clients = [redis.Redis(unix_socket_path=process.path, db=number) for number in (0, 1)]
@@ -114,6 +116,9 @@ async def play(twins, shard, rng, steps):
                 is_waiting=rng.random() < 0.5,
                 pool_version=usually(0, 1),
             )
+            if request.visibility_ms and not request.request_id and rng.random() < 0.5:
+                calls = sum([attempt(1, rng.randrange(12)) for _ in range(min(2, request.count_max))], ())
+                request = replace(request, invocations=usually(calls, attempt(2, rng.randrange(12)), odds=0.2))
             tickets += [one.ticket for one in (await cache.take(shard, request)).received]
         elif action == "repeat" and twins.last_take:
             await twins.run(*twins.last_take)

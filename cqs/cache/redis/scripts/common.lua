@@ -21,6 +21,7 @@
 --   attempt:ID string                    the answer of a take with a request id, with an expiry of its own
 -- Keys of the server:
 --   cqs:vesting zset   "tag:kind" of each shard with work, by its time
+--   cqs:receives cqs:receives:old        what the calls of SDKs have taken, see attempts.lua
 --   cqs:number  string the highest receive number of a dropped shard
 --   cqs:expiries zset  stands in for all expiries on a server that may evict keys, see expiries.lua
 --

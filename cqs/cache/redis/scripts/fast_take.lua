@@ -7,6 +7,9 @@ local count_max, request, replay, slot = tonumber(ARGV[5]), ARGV[10], ARGV[11], 
 if delayed ~= '0' or ARGV[6] == '0' or ARGV[7] ~= retention or slot == '' or ARGV[14] ~= '0' then
   return nil
 end
+if ARGV[16] and ARGV[16] ~= '1' then
+  return nil
+end
 local in_flight = call('ZCARD', BASE .. 'due') - 1
 if count_max < 1 or count_max > COUNT_MAX or in_flight + count_max > tonumber(ARGV[9]) then
   return nil
@@ -93,4 +96,9 @@ end
 call('HSET', BASE .. 'hidden', unpack(leases))
 call('ZADD', BASE .. 'due', unpack(dues))
 call('HSET', BASE .. 'replays', slot, table.concat(answer))
+if ARGV[16] then
+  local superseded
+  -- include: keep_attempts
+  words[#words + 1] = superseded and { 'r', 0, 0, {}, {}, 0, 0, 0, superseded, {} }
+end
 return words

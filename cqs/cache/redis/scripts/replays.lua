@@ -17,6 +17,16 @@ local function find_answer(slot, replay)
   return found[1] or (now - begun < replay and call('HGET', BASE .. 'replayed', slot)), begun
 end
 
+-- The records and receive numbers of an answer's tickets.
+local function load_tickets(tickets)
+  local addresses, numbers = {}, {}
+  for at = 1, #tickets, 32 do
+    addresses[#addresses + 1] = string.sub(tickets, at, at + 15)
+    numbers[#numbers + 1] = text(tonumber(string.sub(tickets, at + 16, at + 31)))
+  end
+  return load(addresses), numbers
+end
+
 -- The records of a kept answer and when they were received, or nil when it is not this request's or is void.
 local function load_answer(kept, request)
   if not kept or string.sub(kept, 1, #request + 1) ~= request .. ' ' then
@@ -26,12 +36,7 @@ local function load_answer(kept, request)
   if now >= tonumber(ends) then
     return nil
   end
-  local addresses, numbers = {}, {}
-  for at = 1, #tickets, 32 do
-    addresses[#addresses + 1] = string.sub(tickets, at, at + 15)
-    numbers[#numbers + 1] = text(tonumber(string.sub(tickets, at + 16, at + 31)))
-  end
-  local messages = load(addresses)
+  local messages, numbers = load_tickets(tickets)
   for i, m in ipairs(messages) do
     if not m or m.mark == 1 or not is_living(m, numbers[i]) then
       return nil

@@ -4,7 +4,8 @@
 -- dead. A FIFO shard with delayed messages first reveals what is due, and takes nothing if more may be.
 -- Keys: state, meta, body, hidden, due, the line's, replays and replayed or attempt:ID, cqs:vesting.
 -- ARGV: count_max, visibility_ms, retention_ms, receive_count_max (0 = no limit), in_flight_max, request id, replay_ms,
--- slot, is_waiting 1|0, the pool's version (0 = no pool).
+-- slot, is_waiting 1|0, the pool's version (0 = no pool). For calls of SDKs (attempts.lua) also: the most bytes to
+-- remember, their attempt, how many messages each gets, and the key of each ('' = none).
 -- An answer is kept as "request_id received_ms ends_ms" + tickets of 16 bytes of address and 16 digits of receive
 -- number. A request id with a slot is a node's own, and unique only until the slot is reused; one without a slot is a
 -- client's, and its answer has a key of its own.
@@ -12,7 +13,8 @@
 -- between the look and the registration.
 -- Returns received_ms, and address, meta, lease and body of each received message. If anything is unusual, one more
 -- element follows: {residency (o = the shard's settings are outdated), is_over_limit, is_unfinished, dead (as the
--- received), expired addresses, revealed, is_low, is_replay}. Unfinished: too many stale items were in front.
+-- received), expired addresses, revealed, is_low, is_replay, superseded addresses, the receive numbers that a retry has
+-- replaced}. Unfinished: too many stale items were in front.
 
 local core = call('HGET', KEYS[1], 'core')
 local function try_fast_path()
@@ -30,10 +32,17 @@ local count_max, visibility, retention = tonumber(ARGV[5]), tonumber(ARGV[6]), t
 local receive_count_max, in_flight_max = tonumber(ARGV[8]), tonumber(ARGV[9])
 local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12], ARGV[13] == '1'
 
+-- include: replays
+local find_held, superseded, replaced
+if ARGV[16] and ARGV[16] ~= '1' then
+  -- include: retry
+  find_held = announce(ARGV[18], tonumber(ARGV[16]), ARGV[15])
+end
+
 use(KEYS[1])
 local s = core and open(core)
 if not s then
-  return { now, { 'a', 0, 0, {}, {}, 0, 0, 0 } }
+  return { now, { 'a', 0, 0, {}, {}, 0, 0, 0, {}, {} } }
 end
 
 -- Appends the four words of each message.
@@ -58,13 +67,14 @@ end
 local function make_reply(received_ms, received, is_over, is_unfinished, dead, expired, revealed, is_replay)
   local words = tell({ received_ms }, received)
   local is_low = s.check and (#received == 0 or call('HLEN', META) - call('ZCARD', DUE) < LOW_WATER) and 1 or 0
-  if not s.is_ready or is_over + is_unfinished + #dead + #expired + revealed + is_low + is_replay > 0 then
-    words[#words + 1] = { s.residency, is_over, is_unfinished, tell({}, dead), expired, revealed, is_low, is_replay }
+  local unusual = is_over + is_unfinished + #dead + #expired + revealed + is_low + is_replay
+  if not s.is_ready or unusual > 0 or superseded or replaced then
+    words[#words + 1] = { s.residency, is_over, is_unfinished, tell({}, dead), expired, revealed, is_low, is_replay,
+      superseded or {}, replaced or {} }
   end
   return words
 end
 
--- include: replays
 local replays_begun
 
 -- The kept answer, or nil when there is none or it is void.
@@ -82,6 +92,10 @@ local function keep_answer(received)
   local words = { request .. ' ' .. now .. ' ' .. now + replay .. ' ' }
   for _, m in ipairs(received) do
     words[#words + 1] = m.address .. string.rep('0', 16 - #m.number) .. m.number
+  end
+  if ARGV[16] then
+    local answer, ends_text = words, text(now + visibility)
+    -- include: keep_attempts
   end
   local answer = table.concat(words)
   if slot == '' and IS_SWEPT then
@@ -113,7 +127,7 @@ end
 -- include: order
 local version = tonumber(ARGV[14])
 if s.is_pool ~= (version > 0) or (s.is_pool and version > line.pointers.version) then
-  return { now, { 'o', 0, 0, {}, {}, 0, 0, 0 } }
+  return { now, { 'o', 0, 0, {}, {}, 0, 0, 0, {}, {} } }
 end
 set_retention(s, line, retention)
 local again, received_ms = repeated()
@@ -123,6 +137,18 @@ if again then
   end
   close(s)
   return make_reply(received_ms, again, 0, 0, {}, {}, 0, 1)
+end
+local held = find_held and find_held(s)
+if held and #held > 0 then
+  replaced = {}
+  for i, m in ipairs(held) do
+    call('ZREM', DUE, m.address) -- After this, even a full server allows the writes.
+    replaced[i], m.number, m.mark = m.number, text(call('HINCRBY', STATE, 'number', 1)), 0
+    hide(s, m, now + visibility)
+  end
+  keep_answer(held)
+  close(s)
+  return make_reply(now, held, 0, 0, {}, {}, 0, 0)
 end
 local due = {}
 if s.is_fifo and s.is_ready and s.delayed > 0 then
@@ -186,6 +212,9 @@ if #leased > 0 then
   write_leases(leased)
 end
 forget(expired)
+if ends > 0 and request ~= '' and #received > 0 then
+  keep_answer(received)
+end
 local answer = make_reply(now, received, is_over, is_unfinished, dead, expired, #due, 0)
 if ends == 0 then
   for _, m in ipairs(received) do
@@ -194,8 +223,6 @@ if ends == 0 then
   end
   line_up(s, line, received)
   s.freed = #due + #received
-elseif request ~= '' and #received > 0 then
-  keep_answer(received)
 end
 if #leased + #expired == 0 and is_unfinished == 0 then
   wait()

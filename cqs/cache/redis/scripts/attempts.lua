@@ -1,0 +1,36 @@
+-- The recent receives of SDKs, on all shards of the server. cqs/cache/memory/attempts.py explains the rules.
+--
+--   cqs:receives      hash  an invocation's key -> a byte each for holder, newest and outstanding, "ends_ms ", and
+--                           tickets as in take.lua; begun -> when this hash began; bytes -> about how large it is
+--   cqs:receives:old  hash  the previous one
+--
+-- A hash lasts five minutes, or until it has half of the bytes that both may have.
+
+local RECEIVES, OLD_RECEIVES = 'cqs:receives', 'cqs:receives:old'
+
+-- Returns the record of a call or false, and the two figures of the current hash.
+local function read_call(key)
+  local found = call('HMGET', RECEIVES, key, 'begun', 'bytes')
+  return found[1] or call('HGET', OLD_RECEIVES, key), found[2], found[3]
+end
+
+local function write_call(key, kept, begun, bytes, bytes_max)
+  local WINDOW_MS, FIELD_BYTES = 300000, 112
+  local size = FIELD_BYTES + #kept
+  if begun and now - begun < WINDOW_MS and 2 * (bytes + size) <= tonumber(bytes_max) then
+    return call('HSET', RECEIVES, key, kept, 'bytes', string.format('%d', bytes + size))
+  end
+  call('UNLINK', OLD_RECEIVES)
+  if begun then
+    call('RENAME', RECEIVES, OLD_RECEIVES)
+  end
+  call('HSET', RECEIVES, key, kept, 'bytes', size, 'begun', now_text)
+  for name, ms in pairs({ [RECEIVES] = 2 * WINDOW_MS, [OLD_RECEIVES] = begun and WINDOW_MS or nil }) do
+    if #RUN > 16 then -- see swept.lua
+      -- include: expiries
+      schedule_removal(name, ms)
+    else
+      call('PEXPIRE', name, ms)
+    end
+  end
+end
