@@ -220,6 +220,8 @@ class Copy(msgspec.Struct, frozen=True, gc=False):
     queue: Queue | None = None
     message_id: str = ""
     reason: str = ""
+    origin: int = 0
+    """If another attempt at the call had stored this copy, the address of the publish that it names."""
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -31,6 +31,7 @@ from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
+from cqs.invocation import Invocation
 from cqs.job_id import read_job_id
 from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
@@ -168,6 +169,15 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     for queue, _ in appends:
         engine.metrics.queues.meet(queue).send_times.observe(took_ns)
     return sent
+
+
+async def find_origin(engine: Engine, queue: Queue, invocation: Invocation) -> int:
+    """Returns the `Sent.origin` that a retry with this invocation would get now. Stores nothing."""
+    if attempts := engine.send_attempts:
+        await attempts.recent.catch_up()
+        stored = attempts.recent.find(queue, invocation)
+        return stored.origin if stored else 0
+    return 0
 
 
 def get_delay_s_max(engine: Engine, queue: Queue) -> int:

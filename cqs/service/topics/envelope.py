@@ -9,11 +9,13 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, lru_cache
+from hashlib import blake2b
 
 import msgspec
 
 from cqs import digests, limits
+from cqs.invocation import KEY_BYTES, Invocation
 from cqs.message import format_sequence
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules
@@ -30,6 +32,7 @@ class Envelope:
     sequence: int = 0
     published_ms: int = 0
     base_url: str = ""
+    invocation: Invocation | None = None
     signature: Mapping[str, str] = field(default_factory=dict)
     """The JSON members that hold the signature, which only a standard topic adds. Set them before `build_input`."""
 
@@ -47,7 +50,8 @@ class Envelope:
             url = f"{self.base_url}/?Action=Unsubscribe&SubscriptionArn={self.topic.build_arn(subscription)}"
             rest = f'  "UnsubscribeURL" : {msgspec.json.encode(url).decode()}\n}}'
             body, attributes, md5 = start + rest, (), hash_with(rest)
-        return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5)
+        invocation = identify_copy(self.invocation, subscription) if self.invocation and dedup_id is None else None
+        return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5, invocation)
 
     def measure_copy(self, subscription: Subscription) -> int:
         """Returns about how many bytes `build_input` returns."""
@@ -94,6 +98,17 @@ class Envelope:
             members["MessageAttributes"] = _describe_attributes(self.notification)
         start = write_members(members)
         return start, digests.begin(start)
+
+
+def identify_copy(invocation: Invocation, subscription: Subscription) -> Invocation:
+    """Returns the identity of a subscription's copy. Each has its own key, since several may end in one queue."""
+    key = int.from_bytes(invocation.key) ^ _derive_mask(subscription.id)
+    return Invocation(key.to_bytes(KEY_BYTES), invocation.attempt, invocation.origin)
+
+
+@lru_cache(maxsize=10_000)
+def _derive_mask(subscription_id: str) -> int:
+    return int.from_bytes(blake2b(subscription_id.encode(), digest_size=KEY_BYTES).digest())
 
 
 def write_members(members: Mapping[str, object]) -> str:

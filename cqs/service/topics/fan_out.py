@@ -11,7 +11,7 @@ These are ordinary sends, so a queue may be of any kind. They start together in 
 they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
 
 The copies that plain standard queues accept go to `joint_send` where it is available. All others are sent one queue at
-a time, and only that path deals with refusals.
+a time, and only that path deals with refusals and retries.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import joint_send, kept
-from cqs.service.topics.envelope import Envelope
+from cqs.service.topics.envelope import Envelope, identify_copy
 from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
@@ -59,9 +59,10 @@ class FanOut:
     compiled: CompiledTopic
     mode: Mode
     producer: str
+    is_retry: bool = False
     _raw_inputs: dict[tuple[object, ...], list[MessageInput]] = field(default_factory=dict, init=False)
-    """The checked raw copies. They are all alike, so they are built and checked once for all queues with the same
-    settings."""
+    """The checked raw copies. They differ only in their invocations, so they are built and checked once for all
+    queues with the same settings."""
 
     async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
         """Sends each message to its matching subscriptions, and returns its copies. Raises ServiceUnavailable,
@@ -97,7 +98,7 @@ class FanOut:
     def _separate(self, portion: Sequence[_Part]) -> tuple[list[_Joint], Sequence[_Part]]:
         """Returns the parts that `joint_send` can take, and the others."""
         engine, topic, now_ms = self.engine, self.compiled.topic, self.engine.clock.now_ms()
-        if not joint_send.is_available(engine):
+        if self.is_retry or not joint_send.is_available(engine):
             return [], portion
         joint: list[_Joint] = []
         apart: list[_Part] = []
@@ -119,6 +120,10 @@ class FanOut:
         """Returns the messages for a plain standard queue; none if it refuses one."""
         key = (queue.settings, *envelopes) if subscription.is_raw else None
         if key and (inputs := self._raw_inputs.get(key)):
+            inputs = inputs.copy()
+            for number, one in enumerate(envelopes):
+                if one.invocation:
+                    inputs[number] = replace(inputs[number], invocation=identify_copy(one.invocation, subscription))
             return inputs
         inputs = fit_groups(self.compiled.topic, queue, [one.build_input(subscription, None) for one in envelopes])
         try:
@@ -162,7 +167,7 @@ class FanOut:
             for one in envelopes
         ]
         queue, sent = await backlog.add(self.engine, self.compiled.topic, webhook, inputs)
-        return [Copy(webhook, CopyOutcome.QUEUED, queue, one.message_id) for one in sent]
+        return [Copy(webhook, CopyOutcome.QUEUED, queue, one.message_id, origin=one.origin) for one in sent]
 
     async def dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
         """Sends a refused copy to the subscription's dead-letter queue. The copy is DROPPED if no dead-letter queue
@@ -173,7 +178,7 @@ class FanOut:
         (result,) = await self._send(subscription.dead_letter_arn, subscription, [envelope])
         if isinstance(result, SqsError):
             return Copy(subscription, CopyOutcome.DROPPED, reason=reason)
-        return Copy(subscription, CopyOutcome.DEAD_LETTERED, result.queue, result.message_id, reason)
+        return replace(result, outcome=CopyOutcome.DEAD_LETTERED, reason=reason)
 
     async def _send(self, arn: str, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy | SqsError]:
         """Sends copies to the queue with this ARN, and returns where each message is, or why it was refused. Only the
@@ -215,7 +220,9 @@ class FanOut:
             if isinstance(result, ServiceUnavailable):
                 raise result
         return [
-            one if isinstance(one, SqsError) else Copy(subscription, CopyOutcome.DELIVERED, queue, one.message_id)
+            one
+            if isinstance(one, SqsError)
+            else Copy(subscription, CopyOutcome.DELIVERED, queue, one.message_id, origin=one.origin)
             for one in results
         ]
 

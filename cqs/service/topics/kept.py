@@ -15,15 +15,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import sha256
+from typing import cast
 
 import structlog
 from msgspec.structs import replace
 
-from cqs import digests
 from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, QueueName
-from cqs.service import counts, queues
+from cqs.service import counts, queues, send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics import topics
@@ -64,29 +64,32 @@ async def keep(
 ) -> list[Copy]:
     """Stores copies, each given with its reason, durably and without the rules of a send, which they may have broken.
     Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
-    queue, write_path = await find_or_create(engine, topic, subscription), engine.coherence.write_path
-    held, messages, copies = await estimate(engine, queue), [], []
-    for (given, reason), address in zip(refused, write_path.allocate_addresses(queue, len(refused)), strict=True):
+    queue = await find_or_create(engine, topic, subscription)
+    held, inputs = await estimate(engine, queue), {}
+    copies = [Copy(subscription, CopyOutcome.DROPPED, reason=reason) for _, reason in refused]
+    for number, (given, reason) in enumerate(refused):
         size = size_of(given)
         if size <= COPY_BYTES_MAX and held.count < COUNT_MAX and (held.count + 1) * size <= BYTES_MAX:
             held.count += 1
-            messages.append(_build_message(given, reason, address, engine.clock.now_ms(), topic.account))
-            copies.append(Copy(subscription, CopyOutcome.KEPT, queue, messages[-1].message_id, reason))
-            continue
-        copies.append(Copy(subscription, CopyOutcome.DROPPED, reason=reason))
-        if engine.clock.monotonic_s() - held.logged_s >= LOG_S:
+            attribute = Attribute(REASON, "String", reason[:REASON_MAX].encode())
+            inputs[number] = replace(given, attributes=(*given.attributes, attribute))
+        elif engine.clock.monotonic_s() - held.logged_s >= LOG_S:
             held.logged_s = engine.clock.monotonic_s()
             _log.error(
                 "notification_dropped", topic=topic.name, queue=subscription.endpoint, kept=held.count, bytes=size
             )
     try:
-        if messages:
-            await write_path.append(queue, messages)
+        results = await send.send_batch(engine, queue, list(inputs.values()), topic.account, needs_check=False)
     except CqsError as error:
-        held.count -= len(messages)
+        held.count -= len(inputs)
         if isinstance(error, QueueDoesNotExist):
             raise ServiceUnavailable from error
         raise
+    for number, sent in zip(inputs, cast("list[send.Sent]", results), strict=True):
+        held.count -= bool(sent.origin)
+        copies[number] = Copy(
+            subscription, CopyOutcome.KEPT, queue, sent.message_id, copies[number].reason, sent.origin
+        )
     return copies
 
 
@@ -107,19 +110,6 @@ def split_reason(message: Message) -> tuple[Message, str]:
     copy."""
     reason = next((one.value.decode() for one in message.attributes if one.name == REASON), "")
     return replace(message, attributes=tuple(one for one in message.attributes if one.name != REASON)), reason
-
-
-def _build_message(given: MessageInput, reason: str, address: int, now_ms: int, sender_id: str) -> Message:
-    return Message(
-        address=address,
-        body=given.body,
-        md5=given.md5 or digests.raw_of_body(given.body),
-        sent_ms=now_ms,
-        sender_id=sender_id,
-        attributes=(*given.attributes, Attribute(REASON, "String", reason[:REASON_MAX].encode())),
-        trace_header=given.trace_header,
-        group=given.group,
-    )
 
 
 async def run(engine: Engine) -> None:

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -23,8 +24,9 @@ from msgspec.structs import replace
 from cqs import ids, limits
 from cqs.errors import CqsError, InvalidParameter, after_a_write
 from cqs.identity import Mode
+from cqs.invocation import Invocation
 from cqs.service.engine import Engine
-from cqs.service.topics import envelope, notification_rules
+from cqs.service.topics import envelope, notification_rules, retries
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
@@ -39,6 +41,7 @@ class Origin(NamedTuple):
     mode: Mode
     base_url: str
     producer: str = ""
+    invocation: Invocation | None = None
 
 
 async def publish(
@@ -47,6 +50,13 @@ async def publish(
     """Checks messages, stores a copy for each matching subscription, and returns the results in order. Raises what
     `notification_rules.check_all` raises, and InvalidParameter for too many bytes of copies: then nothing was
     delivered. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a copy."""
+    attempt = partial(_attempt, engine, compiled, notifications, origin)
+    return await (retries.run_in_turn(engine, origin.invocation, attempt) if origin.invocation else attempt())
+
+
+async def _attempt(
+    engine: Engine, compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin
+) -> list[Published]:
     notifications = notification_rules.check_all(compiled.topic, notifications)
     matches = await compiled.match_all(notifications)
     size = sum(map(_measure_copies, notifications, matches))
@@ -57,6 +67,8 @@ async def publish(
     engine.cluster.membership.check()
     if compiled.topic.is_fifo:
         published = await _publish_in_order(engine, compiled, notifications, matches, origin)
+    elif origin.invocation and origin.invocation.is_repeat:
+        return await _publish_again(engine, compiled, notifications, matches, origin)
     else:
         claims = [Claim(address, 0, True) for address in engine.addresses.take(len(notifications))]
         published = await _fan_out(engine, compiled, notifications, matches, claims, origin)
@@ -72,6 +84,33 @@ def _measure_copies(notification: Notification, subscriptions: Sequence[Subscrip
     wrapped = sum(not one.is_raw for one in subscriptions)
     raw_size = notification_rules.measure(notification) * (len(subscriptions) - wrapped)
     return raw_size + (envelope.measure(notification) * wrapped if wrapped else 0)
+
+
+async def _publish_again(
+    engine: Engine,
+    compiled: CompiledTopic,
+    notifications: Sequence[Notification],
+    matches: Sequence[Sequence[Subscription]],
+    origin: Origin,
+) -> list[Published]:
+    """Serves an SDK's retry on a standard topic. A message of which every copy was stored before does not count as
+    published again."""
+    topic, call, claims = compiled.topic, origin.invocation, []
+    assert call is not None
+    for number, own in enumerate(matches):
+        address = await retries.find_address(engine, topic, call.for_entry(number), own)
+        claims.append(Claim(address or engine.addresses.next(), 0, True))
+    published, new = [], []
+    for one in await _fan_out(engine, compiled, notifications, matches, claims, origin):
+        if one.copies and all(copy.origin for copy in one.copies):
+            published.append(replace(one, message_id=ids.text_of(one.copies[0].origin)))
+            engine.listener.publish_replayed(topic, 1)
+        else:
+            published.append(one)
+            new.append(one)
+    if new:
+        engine.listener.published(topic, new)
+    return published
 
 
 async def _publish_in_order(
@@ -119,7 +158,7 @@ async def _fan_out(
     origin: Origin,
 ) -> list[Published]:
     """Delivers the messages whose claims are new."""
-    topic, now_ms = compiled.topic, engine.clock.now_ms()
+    topic, now_ms, call = compiled.topic, engine.clock.now_ms(), origin.invocation
     matches = [own if claim.is_new else () for own, claim in zip(matches, claims, strict=True)]
     envelopes = [
         Envelope(
@@ -129,8 +168,9 @@ async def _fan_out(
             sequence=claim.sequence,
             published_ms=now_ms,
             base_url=origin.base_url,
+            invocation=call and replace(call.for_entry(number), origin=claim.address),
         )
-        for one, claim in zip(notifications, claims, strict=True)
+        for number, (one, claim) in enumerate(zip(notifications, claims, strict=True))
     ]
     pairs = zip(envelopes, matches, strict=True)
     wrapped = dict.fromkeys(one.choose_version(each) for one, own in pairs for each in own if not each.is_raw)
@@ -139,7 +179,8 @@ async def _fan_out(
         signatures = await engine.signing_keys.sign(topic, [one.members for one in wrapped], *base_urls)
         for one, signature in zip(wrapped, signatures, strict=True):
             one.signature = signature
-    fan_out = FanOut(engine=engine, compiled=compiled, mode=origin.mode, producer=origin.producer)
+    is_retry = call is not None and call.is_repeat
+    fan_out = FanOut(engine=engine, compiled=compiled, mode=origin.mode, producer=origin.producer, is_retry=is_retry)
     return [
         Published(
             notification=one.notification,

@@ -107,6 +107,8 @@ class TopicRegistry:
         group while that group is published to."""
         self.large_portions = asyncio.Semaphore(LARGE_PORTIONS_MAX)
         """Limits how many large batches of copies all publishes together send at once, which bounds their memory."""
+        self.attempt_ends: dict[bytes, asyncio.Event] = {}
+        """The end of the latest attempt at each publish that is under way, by its invocation's key."""
         self.kept_counts: LRUCache[int, KeptCount] = LRUCache(CACHED_MAX)
         """The number of undeliverable copies that are kept for each subscription, by the storage id of the queue that
         holds them."""

@@ -68,5 +68,7 @@ async def _publish(
         for one in messages
     ]
     producer = name_producer(context.caller, context.request, context.head, context.proxies)
-    origin = service.Origin(context.access.mode, context.base_urls.of(context.head), producer)
+    origin = service.Origin(
+        context.access.mode, context.base_urls.of(context.head), producer, context.read_invocation()
+    )
     return await service.publish(context.engine, compiled, notifications, origin)

@@ -37,7 +37,7 @@ async def listen(bench, topic, name, tags=None, **options):
     return queue
 
 
-async def publish(bench, topic, *messages, mode=Mode.OPEN):
+async def publish(bench, topic, *messages, mode=Mode.OPEN, invocation=None):
     """In one call. On a FIFO topic a text is its own deduplication id."""
     notifications = [
         Notification(message=one, **{"group": "g", "dedup_id": one} if topic.is_fifo else {})
@@ -46,7 +46,9 @@ async def publish(bench, topic, *messages, mode=Mode.OPEN):
         for one in messages
     ]
     compiled = await bench.engine.topics.find(topic.key)
-    return await publishing.publish(bench.engine, compiled, notifications, publishing.Origin(mode, BASE_URL))
+    return await publishing.publish(
+        bench.engine, compiled, notifications, publishing.Origin(mode, BASE_URL, "", invocation)
+    )
 
 
 async def take_bodies(bench, queue):
