@@ -207,6 +207,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         partial(autoscaler.run, engine),
         partial(statistics.run, engine),
         coherence.sweep.run,
+        coherence.replaced_copies.run,
         coherence.idle.run,
         coherence.expiry.run,
         coherence.deadlines.run,

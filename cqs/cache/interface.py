@@ -349,7 +349,10 @@ class QueueCache(Protocol):
 
         Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
         wait there (`cqs.cache.memory.overflow`). If `window` is 0, they go there only behind older messages, and are
-        not counted. The window is larger by `Window.grouped`."""
+        not counted. The window is larger by `Window.grouped`.
+
+        The record of a `SentEntry` is added in any case (see `record_sends`). If a later attempt is known, the entry
+        loses its content. Either all entries are of that type, or none."""
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Puts up to `count_max` ready messages in flight and returns them; counts and numbers each receive. With
@@ -448,6 +451,13 @@ class QueueCache(Protocol):
         """Grants each claim (at least one) whose key is free, in order, and returns the address that has each key then;
         0 = none. A key is taken while its message is in the shard, and before that for RESERVATION_MS. Returns None if
         the shard is not a ready, whole pool."""
+
+    async def record_sends(
+        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
+    ) -> list[bytes]:
+        """Takes keys with a record each (`cqs.cache.sends`), and adds the records if `is_write`. Returns all records
+        that each key has then, in any order and perhaps repeated. Of several servers it uses two that it reaches, the
+        shard's first, or all with `is_everywhere`. The shard need not be present."""
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         """Delays a message of a pool until `until_ms`.

@@ -34,6 +34,8 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
 
 T = TypeVar("T")
+OTHER_SERVER_S = 1.0
+"""How long a call on a shard waits for a server that is not the shard's."""
 
 
 class RoutedCache:
@@ -145,6 +147,23 @@ class RoutedCache:
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
         server, shard, _ = self._route(shard)
         return await server.cache.reserve_keys(shard, claims)
+
+    async def record_sends(
+        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
+    ) -> list[bytes]:
+        async def ask(server: CacheServer) -> list[bytes]:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if server is own else OTHER_SERVER_S):
+                    return await server.cache.record_sends(shard, keyed, is_write)
+            raise CacheUnavailable("A Redis server did not answer in time.")
+
+        own, servers = self._router.locate(shard).server, list(self._router.servers.values())
+        at = servers.index(own) if own in servers else 0
+        reached = [server for server in servers[at:] + servers[:at] if server.is_reached]
+        if not reached:
+            raise CacheUnavailable("No Redis server can be reached.")
+        answers = await _gather_reached(map(ask, reached if is_everywhere else reached[:2]))
+        return [b"".join(records) for records in zip(*answers, strict=True)]
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         server, shard, _ = self._route(shard)

@@ -47,6 +47,7 @@ from cqs.coherence.recovery.lease_expiry import LeaseExpiry
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
+from cqs.coherence.recovery.replaced_copies import ReplacedCopies
 from cqs.coherence.recovery.row_heads import RowHeads
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
@@ -54,6 +55,7 @@ from cqs.coherence.recovery.without_cache import WithoutCache
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
+from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.intent import IntentLog
@@ -90,6 +92,7 @@ class Coherence:
         is_leases_on: bool,
         is_strict: bool,
         is_local: bool,
+        is_retry_dedup_on: bool,
         window_size: int,
     ) -> None:
         self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
@@ -298,6 +301,19 @@ class Coherence:
             idle=self.idle,
             missing=missing,
         )
+        self.repeats = RepeatedSends(
+            clock=clock,
+            store=store,
+            cache=cache,
+            listener=listener,
+            intents=self.intents,
+            registry_sync=self.registry_sync,
+            updates=self.updates,
+            is_on=is_retry_dedup_on and not cluster.is_standalone,
+        )
+        self.replaced_copies = ReplacedCopies(
+            clock=clock, store=store, cache=cache, registry=registry, repeats=self.repeats
+        )
         self.releases = Releases(
             store=store,
             cache=cache,
@@ -343,6 +359,7 @@ class Coherence:
             lost_leases=self.lost_leases,
         )
         self.without_cache = WithoutCache(
+            repeats=self.repeats,
             cluster=cluster,
             registry_sync=self.registry_sync,
             marks=self.marks,
@@ -350,6 +367,7 @@ class Coherence:
             fallback=self.fallback,
         )
         self.write_path = WritePath(
+            repeats=self.repeats,
             clock=clock,
             store=store,
             cluster=cluster,
@@ -394,6 +412,7 @@ class Coherence:
             updates=self.updates,
         )
         self.read_path = ReadPath(
+            repeats=self.repeats,
             clock=clock,
             store=store,
             cache=cache,

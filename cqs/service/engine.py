@@ -147,6 +147,7 @@ class Engine:
             read_pool_sequence=read_sequence,
             is_strict=self.tuning.is_strict,
             is_local=self.tuning.is_local,
+            is_retry_dedup_on=self.tuning.is_retry_dedup_on,
             window_size=self.tuning.window_size,
         )
         object.__setattr__(self, "coherence", coherence)

@@ -29,6 +29,7 @@ import structlog
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
+from cqs.coherence.repeated_sends import list_repeats
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
 from cqs.invocation import Invocation
@@ -145,6 +146,8 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         sent = await _append_in_order(engine, appends, messages)
+    elif write_path.repeats.is_on and len(parts) == 1 and list_repeats(messages):
+        sent = await _append_repeats(engine, queue, messages)
     else:
         if attempts := engine.send_attempts:
             attempts.begin(appends)
@@ -259,7 +262,8 @@ async def _send_to_shard(
     to wait for an id or a key."""
     if queue.settings.is_fifo or queue.pool is not None:
         return await send_all(engine, [(queue, sender_id, inputs)])
-    key, size = ("send", queue.storage_id, queue.version, sender_id), 0
+    is_repeat = (call := inputs[0].invocation) is not None and call.attempt > 1
+    key, size = ("send", queue.storage_id, queue.version, sender_id, is_repeat), 0
     for given in inputs:
         size += message_rules.size_of(given) if given.attributes else len(given.body)
     sent, start = await engine.coalescer.call(
@@ -279,6 +283,31 @@ async def _append_in_order(
         parts.append((queue, own, requests))
     claims = await engine.coherence.fifo_path.append_all(parts, limits.DEDUP_WINDOW_MS)
     return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
+
+
+async def _append_repeats(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:
+    """Stores messages in a cluster, except the retries that are answered with the copy of another attempt."""
+    repeats = engine.coherence.repeats
+    found = await repeats.find_stored(queue, list_repeats(messages))
+    for copy in found.values():
+        engine.listener.send_replayed(queue.with_shard(copy.shard), [copy.address])
+    fresh, of_pool = [one for one in messages if one.address not in found], {}
+    try:
+        if fresh and queue.pool is not None:
+            of_pool = dict(
+                zip([one.address for one in fresh], await _append_to_pool(engine, queue, fresh), strict=True)
+            )
+        elif fresh:
+            await engine.coherence.write_path.append(queue, fresh)
+    finally:
+        found |= {one.address: earlier for one in fresh if (earlier := repeats.withdrawn.pop(one.address, None))}
+    addresses = [found.get(one.address, one).address for one in messages]
+    return [
+        msgspec.structs.replace(sent, origin=found[one.address].origin)
+        if one.address in found
+        else of_pool.get(one.address, sent)
+        for one, sent in zip(messages, _build_results(messages, addresses, [0] * len(messages)), strict=True)
+    ]
 
 
 async def _append_to_pool(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:

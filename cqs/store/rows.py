@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from cqs import ids
+from cqs.invocation import Invocation
 from cqs.message import Attribute, Message
 from cqs.store.interface import Lease, Stored
 from cqs.util.crc import crc32
@@ -45,6 +46,8 @@ class _Meta(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     source_arn: str | None = None
     earlier_receives: int = 0
     earlier_first_ms: int = 0
+    call: tuple[bytes, int, bytes] | None = None
+    """The key, attempt and origin of the invocation."""
 
 
 _NO_META = msgspec.msgpack.encode(_Meta())
@@ -52,9 +55,9 @@ _encode_meta = msgspec.msgpack.Encoder().encode
 _decode_meta = msgspec.msgpack.Decoder(_Meta).decode
 
 
-def encode(storage_id: int, message: Message) -> Row:
-    """Returns the message's row, with its checksum. Raises UnicodeEncodeError for text that is not valid Unicode (a
-    lone surrogate)."""
+def encode(storage_id: int, message: Message, call: Invocation | None = None) -> Row:
+    """Returns the message's row, with its checksum, and with `call` as its invocation. Raises UnicodeEncodeError for
+    text that is not valid Unicode (a lone surrogate)."""
     address = message.address
     key = ids.key_of(address)
     tail = ids.tail_of(address)
@@ -69,6 +72,7 @@ def encode(storage_id: int, message: Message) -> Row:
             message.source_arn,
             message.earlier_receives,
             message.earlier_first_ms,
+            None if call is None else (call.key, call.attempt, call.origin.to_bytes(16) if call.origin else b""),
         )
     )
     if meta == _NO_META:
@@ -102,6 +106,7 @@ def decode(row: Row) -> Message | None:
             source_arn=rare.source_arn,
             earlier_receives=rare.earlier_receives,
             earlier_first_ms=rare.earlier_first_ms,
+            invocation=Invocation(*rare.call[:2], int.from_bytes(rare.call[2])) if rare.call else None,
         )
     except (msgspec.DecodeError, ValueError, TypeError, AttributeError, struct.error):
         return None

@@ -25,7 +25,7 @@ class FakeRedisServer:
         self._life = 1
         self.capacity: int | None = None
         self.memory_max = 0
-        self._free_bytes = budget_bytes
+        self.content_bytes_max = self._free_bytes = budget_bytes
 
     @property
     def run_id(self) -> bytes:

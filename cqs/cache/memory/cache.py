@@ -38,10 +38,12 @@ from cqs.cache.memory.attempts import Attempts
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.pool_shard import PoolShard
 from cqs.cache.memory.pops import KeptPops
+from cqs.cache.memory.sends import SendRecords
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.tombstones import Tombstones
 from cqs.cache.memory.vesting import VestingIndex
 from cqs.cache.overflow import Overflow
+from cqs.cache.sends import BUDGET_BYTES_MIN, KEY_BYTES, SentEntry
 from cqs.clock import Clock
 from cqs.pool import Pool, Selection
 from cqs.receipt import first_receive_number
@@ -65,6 +67,7 @@ class MemoryCache:
         self._vesting = VestingIndex()
         self._kept_pops = KeptPops(clock)
         self._attempts = Attempts()
+        self._sends = SendRecords(max(BUDGET_BYTES_MIN, body_budget_bytes))
         self._number_min = 0
         self.capacity: int | None = None
         """How many ready messages, and how many hidden ones, a shard should hold; None for no limit. Setting it
@@ -111,6 +114,8 @@ class MemoryCache:
         return True
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
+        if entries and type(entries[0]) is SentEntry:
+            self._sends.add_entries(entries, self._clock.now_ms())
         held = self._shards.get(shard)
         if held is None or epoch not in (None, held.epoch):
             return Residency.ABSENT
@@ -262,6 +267,14 @@ class MemoryCache:
         if not isinstance(held, PoolShard) or held.residency is not Residency.READY or held.skips:
             return None
         return [held.ledger.reserve_key(claim, self._clock.now_ms()) for claim in claims]
+
+    async def record_sends(
+        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
+    ) -> list[bytes]:
+        now_ms = self._clock.now_ms()
+        if is_write:
+            self._sends.add(keyed, now_ms)
+        return [self._sends.read(one[:KEY_BYTES], now_ms) for one in keyed]
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         held = self._shards.get(shard)

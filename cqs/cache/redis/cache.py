@@ -49,6 +49,7 @@ from cqs.cache.redis.retries import Retries
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
+from cqs.cache.sends import BUDGET_BYTES_MIN, SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
@@ -80,7 +81,7 @@ _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", 
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
 _VESTING_WAIT, _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("vesting_wait", "configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
-_REGISTER_POP = load("register_pop")
+_REGISTER_POP, _RECORD_SENDS = map(load, ("register_pop", "record_sends"))
 
 
 class RedisCache:
@@ -137,7 +138,11 @@ class RedisCache:
         fence = b"" if epoch is None else b"%d" % epoch
         for page in _pages(entries):
             limits = window, self.server.capacity or 0
-            residency = await self._free(_PUT, shard, len(page), fence, *limits, *self._entry_words(shard, page))
+            words = self._entry_words(shard, page)
+            if page and type(page[0]) is SentEntry:
+                keyed = b"".join([one.record for one in cast("Sequence[SentEntry]", page)])
+                words += (keyed, b"%d" % max(BUDGET_BYTES_MIN, self.server.content_bytes_max)) if keyed else ()
+            residency = await self._free(_PUT, shard, len(page), fence, *limits, *words)
             self.server.add_entries(len(page))
         return codec.RESIDENCY[cast(bytes, residency)]
 
@@ -369,6 +374,15 @@ class RedisCache:
             words += [codec.encode_address(one) if one else b"" for one in (claim.address, claim.replaced)]
         owners = cast("list[bytes]", await self._run(_RESERVE, shard, RESERVATION_MS, *words))
         return list(map(codec.decode_address, owners)) or None
+
+    async def record_sends(
+        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
+    ) -> list[bytes]:
+        found: list[bytes] = []
+        for page in filter(None, _pages(keyed)):
+            words = b"".join(page), int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
+            found += cast("list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words))
+        return found
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         words = (*codec.encode_tickets([ticket]), until_ms, int(is_counted))

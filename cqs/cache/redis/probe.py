@@ -96,6 +96,7 @@ class _Runner:
 
     capacity = None
     memory_max = 0
+    content_bytes_max = 0
 
     def __init__(self, send: Send, run_id: bytes) -> None:
         self._send = send

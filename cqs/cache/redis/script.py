@@ -34,6 +34,10 @@ class ScriptRunner(Protocol):
         """Waits briefly for a new connection after ConnectionLost, and returns whether there is one. Raises
         CacheUnavailable if the connection was closed for good."""
 
+    @property
+    def content_bytes_max(self) -> int:
+        """The used memory above which no more contents are kept."""
+
     def has_room(self, size: int) -> bool:
         """Returns whether the server may keep that many more bytes of content. If so they count as used until its
         memory is next read."""

@@ -92,7 +92,7 @@ class RedisServer:
         """The run id that has passed the probe; "" once a script has failed since."""
         self._get_installation, self._guest_index = get_installation, b""
         self._breaker = breaker
-        self._budget_bytes = self._content_bytes_max = budget_bytes
+        self._budget_bytes = self.content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = self.memory_max = self._new_entries = 0
         self._look_s = look_s
@@ -196,7 +196,7 @@ class RedisServer:
         return await self.link.connected(REGAIN_S)
 
     def has_room(self, size: int) -> bool:
-        if self._used_bytes + size > self._content_bytes_max:
+        if self._used_bytes + size > self.content_bytes_max:
             return False
         self._used_bytes += size
         return True
@@ -235,9 +235,7 @@ class RedisServer:
 
     def _report(self, *problems: str) -> ServerReport:
         problems = (*problems, self._full) if self._full else problems
-        return ServerReport(
-            problems=problems, budget_bytes=self._content_bytes_max, is_left_alone=self._breaker.is_open
-        )
+        return ServerReport(problems=problems, budget_bytes=self.content_bytes_max, is_left_alone=self._breaker.is_open)
 
     def _note_loss(self) -> None:
         """Counts a lost connection as one failure, however many calls were outstanding."""
@@ -302,7 +300,7 @@ class RedisServer:
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
         self.memory_max, self._new_entries = read_memory_max(fields), 0
-        self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self.memory_max) or self._budget_bytes)
+        self.content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self.memory_max) or self._budget_bytes)
         self._full, self._is_short = why_full(fields), is_short(fields)
         limit = self.memory_max or int(fields.get("total_system_memory", 0))
         self._memory_ratio = self._used_bytes / limit if limit else 0.0

@@ -177,6 +177,11 @@ class HomeCache:
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
         return await self._cache.reserve_keys(shard, claims) if await self._is_here(shard) else None
 
+    async def record_sends(
+        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
+    ) -> list[bytes]:
+        return await self._cache.record_sends(shard, keyed, is_write, is_everywhere)
+
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         if await self._is_here(shard):
             return await self._cache.postpone(shard, ticket, until_ms, is_counted)

@@ -70,6 +70,7 @@ class DeadLetters:
             address=self.addresses.next(self.store.rows),
             moved_id=message.message_id,
             source_arn=queue.arn,
+            invocation=None,
             visible_ms=message.visible_ms if keeps_delay else 0,
             sent_ms=self.clock.now_ms() if is_fifo or self.expiry.is_dead_lettering(queue) else message.sent_ms,
             dedup_id=message.message_id if is_fifo else message.dedup_id,

@@ -36,6 +36,7 @@ from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore, WithoutCache
 from cqs.coherence.releases import Releases
+from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.event_listener import EventListener
 from cqs.metrics.node import NodeMetrics
@@ -69,6 +70,7 @@ class ReadPath:
     expiry: Expiry
     top_ups: TopUps
     updates: CacheUpdates
+    repeats: RepeatedSends
     releases: Releases
     lost_leases: LostLeases
     suspect: SuspectCache
@@ -188,10 +190,12 @@ class ReadPath:
         return pool.may_block and self.is_leases_on and self.cluster.election is not None
 
     async def _load_contents(self, queue: Queue, taken: list[Received]) -> list[Received]:
-        """Adds the contents that the cache lacked. A message that stays without was deleted or is corrupted."""
+        """Adds the contents that the cache lacked. A message that stays without was deleted or is corrupted. Second
+        copies of a send are left out."""
         wanted = [one.address for one in taken if one.message is None]
         self.metrics.queues.meet(queue).bodies_from_store += len(wanted)
         found = {message.address: message for message in await self.store.read(queue, wanted)}
+        taken = await self.repeats.filter_needed(queue, taken, list(found.values()))
         return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
 
     def gets_wakeups(self, queue: Queue) -> bool:

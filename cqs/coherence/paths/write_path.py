@@ -20,7 +20,9 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import cast
 
+from cqs.cache import sends
 from cqs.cache.interface import Entry
+from cqs.cache.sends import Stage
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
@@ -29,10 +31,11 @@ from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.intents import Intents
-from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.loading.epochs import UNKNOWN, Epochs, ObservedEpoch
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.events import Write
@@ -68,6 +71,7 @@ class WritePath:
     marks: DirtyMarks
     idle: IdleQueues
     updates: CacheUpdates
+    repeats: RepeatedSends
 
     def __post_init__(self) -> None:
         self._puts = Coalescer()
@@ -96,7 +100,35 @@ class WritePath:
             if not self.is_active(queue):
                 await self.activate(queue)
         epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in parts]
-        await self.publish(parts, epochs, await self.append_to_store(parts))
+        if self.repeats.is_on and len(parts) == 1 and any([one.invocation for one in parts[0][1]]):
+            await self._append_recorded(*parts[0], epochs[0])
+        else:
+            await self.publish(parts, epochs, await self.append_to_store(parts))
+
+    async def _append_recorded(self, queue: Queue, messages: Sequence[Message], epoch: ObservedEpoch) -> None:
+        """Appends messages, and records them for their calls' retries (`cqs.coherence.repeated_sends`). A failure is
+        recorded too, so that its retry is not answered from an earlier call with the same id."""
+        try:
+            opened = await self.append_to_store([(queue, messages)])
+        except CqsError:
+            await self.repeats.record(queue, messages, Stage.UNCERTAIN)
+            raise
+        stored = messages
+        try:
+            if withdrawn := await self.repeats.decide(queue, messages):
+                messages = [one for one in messages if one.address not in withdrawn]
+                stored = messages if await self.repeats.discard(queue, withdrawn) else stored
+        finally:
+            if stored:
+                self.listener.sent(queue, stored)
+            self.intents.end(opened)
+        entries = self.entries.build_new(queue, messages, sends.encode(shard_of(queue), messages, Stage.STORED))
+        is_ready = await self.updates.put(queue, entries, epoch)
+        if not is_ready or epoch.epoch == UNKNOWN:
+            await self.repeats.record(queue, messages, Stage.STORED)
+        if not is_ready or self.registry_sync.may_be_retired(queue):
+            with after_a_write(STORED):
+                await self.registry_sync.check_not_purged(queue)
 
     async def append_to_store(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> Sequence[Intent]:
         """Stores the messages, and returns their open intents for `publish`. If the outcome is unknown, the cache is

@@ -21,6 +21,7 @@ from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 
@@ -47,6 +48,7 @@ class WithoutCache:
     marks: DirtyMarks
     filler: Filler
     fallback: Fallback
+    repeats: RepeatedSends
 
     async def take(
         self,
@@ -72,6 +74,7 @@ class WithoutCache:
         received = await self._take_from_store(queue, request, may_give_up)
         if received is None:
             return await retake(may_give_up=False)
+        received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])
         if received or not is_usable:
             return FromStore(received)
         return await retake(is_cache_only=True)  # The fill may have ended meanwhile.

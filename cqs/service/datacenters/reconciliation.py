@@ -226,4 +226,7 @@ class _Name:
         """Gives an orphaned message a new address in the target. The message keeps its id, its age and its delay."""
         address = self.engine.addresses.next(self.engine.store.rows)
         sequence = pool_rules.read_sequence(message.attributes) if target.pool else 0
-        return Move(message.address, replace(message, address=address, sequence=sequence, moved_id=message.message_id))
+        return Move(
+            message.address,
+            replace(message, address=address, sequence=sequence, moved_id=message.message_id, invocation=None),
+        )

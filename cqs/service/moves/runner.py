@@ -278,6 +278,7 @@ def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Messa
         sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,
         moved_id=None,
         source_arn=None,
+        invocation=None,
         earlier_receives=0,
         earlier_first_ms=0,
     )

@@ -17,6 +17,7 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable, after_a_write
 from cqs.message import Message
+from cqs.pool import unpack_digest
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
@@ -160,7 +161,9 @@ def to_stored(address: int, columns: Row) -> Stored:
 
 def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
     try:
-        _, _, _, sequence, sent_ms, visible_ms, group, checksum, meta, body = rows.encode(storage_id, message)
+        # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
+        call = None if message.sequence and unpack_digest(message.sequence) else message.invocation
+        _, _, _, sequence, sent_ms, visible_ms, group, checksum, meta, body = rows.encode(storage_id, message, call)
     except UnicodeEncodeError as error:
         raise StoreUnavailable(f"A text is not valid Unicode: {error.reason}. Nothing was written.") from error
     address = message.address

@@ -27,6 +27,7 @@ from tests.contract.cache.order import StandardRules
 from tests.contract.cache.pool import PoolRules
 from tests.contract.cache.pops import PopRules
 from tests.contract.cache.ready import ReadyRules
+from tests.contract.cache.sends import SendRules
 from tests.contract.cache.timing import TimeRules
 from tests.contract.cache.vesting import VestingRules
 from tests.contract.cache.window import WindowRules
@@ -41,6 +42,7 @@ class CacheContract(
     FifoRules,
     PoolRules,
     PopRules,
+    SendRules,
     FairRules,
     FillRules,
     EpochRules,

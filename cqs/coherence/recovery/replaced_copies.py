@@ -1,0 +1,69 @@
+"""Looks for the copy that a killed node has stored and not cached, as soon as a repeat has replaced it. A receive
+would discard it too, but the sweep or a delay may outlast the record (`cqs.coherence.repeated_sends`).
+
+A node scans one shard at a time, and then rests. So its reads do not grow with the number of retries.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from cqs import ids
+from cqs.cache.interface import QueueCache, Residency
+from cqs.clock import Clock
+from cqs.coherence.registry import Registry
+from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.errors import CqsError
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import READ_AT_ONCE, Store
+
+POLL_S, REST_S = 0.5, 3.0
+EARLIER_MS = 10_000
+"""How long before a repeat its first attempt is looked for."""
+READ_MAX = 2_000
+"""The most messages whose contents one search reads."""
+
+
+@dataclass(eq=False, kw_only=True)
+class ReplacedCopies:
+    """Discards replaced copies that are in no cache. What it misses is left to the receive that meets it."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    registry: Registry
+    repeats: RepeatedSends
+
+    async def run(self) -> None:
+        """Searches for ever; returns at once if repeats are not recognized."""
+        while self.repeats.is_on:
+            await self.clock.sleep(POLL_S)
+            if self.repeats.unmatched:
+                began_s = self.clock.monotonic_s()
+                await self.step()
+                await self.clock.sleep(max(REST_S, self.clock.monotonic_s() - began_s))
+
+    async def step(self) -> None:
+        """Searches each shard that has had an unmatched repeat since its last search."""
+        for storage_id in list(self.repeats.unmatched):
+            at_ms = self.repeats.unmatched.pop(storage_id)
+            if (queue := self.registry.of_storage(storage_id)) is not None:
+                with suppress(CqsError):
+                    await self._search(queue, at_ms - EARLIER_MS)
+
+    async def _search(self, queue: Queue, since_ms: int) -> None:
+        shard, missing, end = shard_of(queue), list[int](), ids.first_at(self.clock.now_ms())
+        (summary,) = await self.cache.survey([shard])
+        if summary is None or summary.state.residency is not Residency.READY or summary.window is not None:
+            return
+        async for page in self.store.scan(queue, ids.first_at(since_ms)):
+            addresses = [one.address for one in page if one.address < end]
+            cached = await self.cache.lookup(shard, addresses)
+            missing += [address for address, entry in zip(addresses, cached, strict=True) if entry is None]
+            if len(missing) >= READ_MAX or len(addresses) < len(page):
+                break
+        for start in range(0, min(len(missing), READ_MAX), READ_AT_ONCE):
+            read = await self.store.read(queue, missing[start : start + READ_AT_ONCE])
+            await self.repeats.discard_unneeded(queue, read, self.clock.now_ms())

@@ -1,0 +1,204 @@
+"""Makes a send that an SDK repeats take effect once in a cluster, by records in the cache (`cqs.cache.sends`).
+
+The put of a first attempt records its copy as stored, and a repeat is answered from that record. A repeat that finds
+none stores its own copy, records it on every server, and looks again. Each side writes before it reads, so at least
+one sees the other:
+
+    attempt 1, slow or killed       cache                 attempt 2
+    ─────────────────────────       ─────                 ─────────
+    store.append(m) ══ durable      nothing ◄──────────── looks
+                                                          store.append(n) ══ durable
+                                    n is stored ◄──────── sees no m     (had it seen m: withdraws n, answers with m)
+                                    n replaces ◄───────── puts n, and answers with it
+    its put, a sweep or a fill ───► m, without content
+    a receive reads m from the store, finds by its key that n replaces it, and discards it
+
+Whatever the cache forgets, one copy stays. A copy is withdrawn only for an earlier attempt that is stored, and replaced
+only by a later one, whose sender has given up withdrawing it. A key counts only while its attempts are numbered in the
+order in which they began, which they are not if a program gives several calls one id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import pairwise
+
+from cqs import ids
+from cqs.cache import sends
+from cqs.cache.interface import QueueCache, Received
+from cqs.cache.sends import Copy, Stage
+from cqs.clock import Clock
+from cqs.coherence.cache_updates import CacheUpdates
+from cqs.coherence.deletion import delete_from_store
+from cqs.coherence.intents import Intents
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.event_listener import EventListener
+from cqs.events import Write
+from cqs.invocation import WINDOW_MS
+from cqs.message import Message
+from cqs.pool import unpack_digest
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+
+LOOKS_MAX, PAUSE_S = 20, 0.05
+"""How often a receive looks whether the sender of a repeat has decided, and the pause in between."""
+DECIDED_MS = 10_000
+"""Nobody waits for a repeat that began longer ago."""
+SHARDS_MAX = 10_000
+
+
+@dataclass(eq=False, kw_only=True)
+class RepeatedSends:
+    """Finds the stored copy for a repeated send, and discards second copies. An unreachable cache knows no send, so
+    every copy then stays."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    listener: EventListener
+    intents: Intents
+    registry_sync: RegistrySync
+    updates: CacheUpdates
+    is_on: bool
+
+    def __post_init__(self) -> None:
+        self.unmatched: dict[int, int] = {}
+        """The storage ids of shards that may hold a replaced copy, each with the time of its first such repeat."""
+        self.withdrawn: dict[int, Copy] = {}
+        """The earlier copy for the address of each withdrawn repeat, until its sender takes it for the answer."""
+
+    async def find_stored(self, queue: Queue, repeats: Sequence[Message]) -> dict[int, Copy]:
+        """Returns the copies of other attempts that answer these repeats, by the repeat's address. Raises
+        ServiceUnavailable or QueueDoesNotExist if they have gone with a purge or with the queue."""
+        found, oldest_ms = {}, self.clock.now_ms() - WINDOW_MS
+        for message, copies in zip(repeats, await self._exchange(queue, repeats, is_everywhere=True), strict=True):
+            if any(message.invocation and one.attempt == message.invocation.attempt for one in copies):
+                continue
+            if (best := _choose(copies)) and ids.ms_of(best.address) >= oldest_ms:
+                found[message.address] = best
+        if found and self.registry_sync.may_be_retired(queue):
+            await self.registry_sync.check_not_purged(queue)
+        return found
+
+    async def record(self, queue: Queue, messages: Sequence[Message], stage: Stage) -> None:
+        """Records copies that no put has recorded. Never raises."""
+        await self._exchange(queue, [one for one in messages if one.invocation], stage)
+
+    async def decide(self, queue: Queue, messages: Sequence[Message]) -> dict[int, int]:
+        """Decides whether the repeats among these messages stay, which this node has just stored and not yet put.
+        Returns the address of each that it withdraws, with that of the earlier copy. Never raises."""
+        repeats = [one for one in list_repeats(messages) if _may_discard(one)]
+        if not repeats:
+            return {}
+        withdrawn, decided = {}, dict[Stage, list[Message]]()
+        known = await self._exchange(queue, repeats, Stage.STORED, is_everywhere=True)
+        for message, copies in zip(repeats, known, strict=True):
+            stage = Stage.REPLACING if copies else Stage.KEPT
+            if earlier := _choose([one for one in copies if one.address < message.address]):
+                stage, withdrawn[message.address] = Stage.WITHDRAWN, earlier.address
+                self.withdrawn[message.address] = earlier
+            decided.setdefault(stage, []).append(message)
+        for stage, some in decided.items():
+            await self._exchange(queue, some, stage, is_everywhere=True)
+        if Stage.REPLACING in decided and len(self.unmatched) < SHARDS_MAX:
+            for shard in queue.list_shards():
+                self.unmatched.setdefault(shard.storage_id, self.clock.now_ms())
+        return withdrawn
+
+    async def filter_needed(self, queue: Queue, taken: list[Received], read: Sequence[Message]) -> list[Received]:
+        """Discards the second copies among the messages that a receive has `read` from the store, and returns the rest
+        of what it has taken. Never raises."""
+        gone = await self.discard_unneeded(queue, read, self.clock.now_ms() - WINDOW_MS)
+        return [one for one in taken if one.address not in gone] if gone else taken
+
+    async def discard_unneeded(self, queue: Queue, read: Sequence[Message], since_ms: int) -> Mapping[int, int]:
+        """Discards those of these stored messages that were replaced or withdrawn, and returns their addresses. Those
+        that were sent after `since_ms` are recorded, for a repeat that is yet to come. Never raises."""
+        if not self.is_on or queue.settings.is_fifo:
+            return {}
+        messages = [one for one in read if _may_discard(one) and one.sent_ms > since_ms]
+        older = [one for one in read if _may_discard(one) and one.sent_ms <= since_ms]
+        for message, copies in zip(older, await self._exchange(queue, older), strict=True):
+            if any(one.attempt > 1 for one in copies):
+                messages.append(message)
+        stage = Stage.STORED if self.store.reads_confirm else Stage.UNCERTAIN
+        known = await self._exchange(queue, messages, stage)
+        for _ in range(LOOKS_MAX):
+            if not any(self._is_undecided(one) for copies in known for one in copies):
+                break
+            await self.clock.sleep(PAUSE_S)
+            known = await self._exchange(queue, messages, stage)
+        unneeded = {
+            message.address: kept.address
+            for message, copies in zip(messages, known, strict=True)
+            if (kept := _find_substitute(message.address, copies))
+        }
+        await self.discard(queue, unneeded)
+        return unneeded
+
+    async def discard(self, queue: Queue, kept_for: Mapping[int, int]) -> bool:
+        """Deletes copies, given by their addresses with those of the copies that stay. Returns whether it did. If the
+        store fails, that is left to whoever reads them next. Never raises."""
+        if addresses := list(kept_for):
+            with suppress(StoreUnavailable, OutcomeUnknown):
+                parts = [(queue, addresses)]
+                opened = await delete_from_store(self.store, self.listener, self.intents, Write.DELETE, parts)
+                self.listener.discarded(queue, list(kept_for.items()))
+                self.intents.end(opened)
+                await self.updates.remove(queue, addresses)
+                return True
+        return False
+
+    def _is_undecided(self, copy: Copy) -> bool:
+        is_open = copy.attempt > 1 and copy.stage is Stage.STORED
+        return is_open and self.clock.now_ms() - ids.ms_of(copy.address) < DECIDED_MS
+
+    async def _exchange(
+        self, queue: Queue, messages: Sequence[Message], stage: Stage | None = None, *, is_everywhere: bool = False
+    ) -> list[list[Copy]]:
+        """Records the messages at this stage, if one is given. Returns the copies of each one's call, oldest first;
+        none where they may belong to several calls."""
+        if not messages:
+            return []
+        shard = shard_of(queue)
+        keyed = sends.encode(shard, messages, stage or Stage.UNCERTAIN)
+        try:
+            found = await self.cache.record_sends(shard, keyed, stage is not None, is_everywhere)
+        except CacheUnavailable:
+            return [[] for _ in messages]
+        return [copies if copies and _is_one_call(copies) else [] for copies in map(sends.decode, found)]
+
+
+def list_repeats(messages: Sequence[Message]) -> list[Message]:
+    """Returns the messages whose call says that it is a repeat."""
+    return [one for one in messages if one.invocation and one.invocation.attempt > 1]
+
+
+def _may_discard(message: Message) -> bool:
+    """Returns whether the message has an invocation and holds no key of a pool, which already keeps copies out."""
+    return message.invocation is not None and not unpack_digest(message.sequence)
+
+
+def _is_one_call(copies: Sequence[Copy]) -> bool:
+    return all(
+        first.attempt < second.attempt and 0 < ids.ms_of(second.address) - ids.ms_of(first.address) <= WINDOW_MS
+        for first, second in pairwise(copies)
+    )
+
+
+def _choose(copies: Sequence[Copy]) -> Copy | None:
+    """Returns the stored copy that will be delivered: the last that replaces others, or else the first."""
+    replacing = [one for one in copies if one.stage is Stage.REPLACING]
+    stored = (one for one in copies if one.stage in (Stage.STORED, Stage.KEPT))
+    return replacing[-1] if replacing else next(stored, None)
+
+
+def _find_substitute(address: int, copies: Sequence[Copy]) -> Copy | None:
+    """Returns the copy that makes the one at this address unneeded, if there is one."""
+    best = _choose(copies)
+    is_withdrawn = any(one.address == address and one.stage is Stage.WITHDRAWN for one in copies)
+    return best if best and (is_withdrawn or (best.stage is Stage.REPLACING and best.address > address)) else None

@@ -1,0 +1,53 @@
+"""The records of sends stay within their bytes on a real Redis, which forgets the same ones as the memory cache."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+import redis
+
+from cqs.cache import sends
+from cqs.cache.memory.cache import MemoryCache
+from cqs.cache.redis import keys
+from cqs.cache.redis.cache import RedisCache
+from cqs.invocation import Invocation
+from cqs.message import Message
+from cqs.sharding.shard import Shard
+from cqs.testing.clock import ManualClock
+from tests.needs import needs
+from tests.redis_server import server_at
+
+pytestmark = needs("redis-server")
+BUDGET_BYTES = 2_000_000
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+async def test_oldest_records_of_all_queues_go_first(redis_process, policy) -> None:
+    clock, rng, keyed = ManualClock(), random.Random(1), []
+    for number in range(8_000):
+        message = Message(number, "", 0, invocation=Invocation(rng.randbytes(16), 1 + number % 2))
+        keyed += sends.encode(Shard(number % 100), [message], sends.Stage.STORED)
+    real = RedisCache(server_at(redis_process, budget_bytes=BUDGET_BYTES), rng, now_ms=clock.now_ms)
+    with redis.Redis(unix_socket_path=redis_process.path) as admin:
+        admin.config_set("maxmemory-policy", policy)
+        admin.config_set("maxmemory", "1gb")
+        await real.server.start()
+        try:
+            found = []
+            for cache in (real, MemoryCache(clock, rng, BUDGET_BYTES)):
+                for start in range(0, len(keyed), 20):
+                    await cache.record_sends(Shard(0), keyed[start : start + 20], True)
+                    if cache is real:
+                        assert sum(admin.memory_usage(key) or 0 for key in keys.SENDS) <= BUDGET_BYTES / 4
+                found.append(await cache.record_sends(Shard(0), keyed, False))
+            assert found[0] == found[1]
+            assert all(found[0][-600:])
+            assert not any(found[0][:2_000])
+            for key in keys.SENDS:
+                assert (admin.pttl(key) > 0) == (admin.zscore(keys.EXPIRIES, key) is None) == (policy == "noeviction")
+        finally:
+            await real.server.close()
+            admin.config_set("maxmemory-policy", "noeviction")
+            admin.config_set("maxmemory", 0)
+            admin.flushall()
