@@ -286,8 +286,8 @@ async def _append_in_order(
 
 
 async def _append_repeats(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:
-    """Stores messages in a cluster, except the retries that are answered with the copy of another attempt."""
-    repeats = engine.coherence.repeats
+    """Stores messages on one of several nodes, except the retries that another attempt has stored."""
+    repeats = engine.coherence.write_path.repeats
     found = await repeats.find_stored(queue, list_repeats(messages))
     for copy in found.values():
         engine.listener.send_replayed(queue.with_shard(copy.shard), [copy.address])
