@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable
 
 from cqs.message import Attribute, Message
 
-_new_md5 = hashlib.md5(usedforsecurity=False).copy
+new_md5 = hashlib.md5(usedforsecurity=False).copy
 """Returns an empty MD5 hash. Copying spares OpenSSL the search for the algorithm."""
 
 
 def raw_of_body(body: str) -> bytes:
     """Returns the 16 bytes of the body's digest."""
-    digest = _new_md5()
+    digest = new_md5()
     digest.update(body.encode())
     return digest.digest()
 
@@ -25,7 +25,7 @@ def raw_of_body(body: str) -> bytes:
 def begin(text: str) -> Callable[[str], bytes]:
     """Hashes the common beginning of several bodies once, and returns a function from the rest of a body to its
     digest."""
-    begun = _new_md5()
+    begun = new_md5()
     begun.update(text.encode())
 
     def finish(rest: str) -> bytes:
@@ -43,7 +43,7 @@ def of_body(message: Message) -> str:
 
 def of_attributes(attributes: Iterable[Attribute]) -> str:
     """Returns the hex digest of the attributes, or "" if there are none (SQS omits the member then)."""
-    digest = _new_md5()
+    digest = new_md5()
     empty = True
     for attribute in sorted(attributes, key=lambda a: a.name):
         empty = False

@@ -2,20 +2,34 @@
 
 amz-sdk-invocation-id: 6f1c…       the same in each attempt
 amz-sdk-request: attempt=2; max=3
+
+Keys are stored, so their definition must not change. MD5 is enough for them: to match another caller's key would take
+a preimage, not a collision.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import lru_cache
-from hashlib import blake2b
+from operator import attrgetter
+
+import msgspec
 
 from cqs.api.request import Head, Request
+from cqs.digests import new_md5, raw_of_body
 from cqs.identity import Caller
-from cqs.invocation import ATTEMPT_MAX, KEY_BYTES, Invocation
+from cqs.invocation import ATTEMPT_MAX, Invocation
+from cqs.shapes.batches import SendMessageBatchRequestEntry
+from cqs.shapes.messages import SendMessageRequest
 
 ID, ATTEMPTS = b"amz-sdk-invocation-id", b"amz-sdk-request"
 _find_attempt = re.compile(rb"(?:^|;) *attempt=([0-9]{1,9}) *(?:;|$)").search
+_encode = msgspec.msgpack.Encoder().encode
+_get_options = attrgetter(
+    "delay_seconds", "message_attributes", "message_system_attributes", "message_deduplication_id", "message_group_id"
+)
+_INDEXES = [bytes([index]) for index in range(256)]
 
 
 def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation | None:
@@ -24,9 +38,32 @@ def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation 
     call_id = head.get(ID)
     if not call_id:
         return None
-    who = f"{caller.account} {caller.user_id}".encode()
-    text = b"\n".join((call_id, who, head.get(b"x-amz-target", b""), request.target, request.body))
-    return Invocation(blake2b(text, digest_size=KEY_BYTES).digest(), parse_attempt(head.get(ATTEMPTS, b"")))
+    digest = new_md5()
+    target = head.get(b"x-amz-target")
+    digest.update(_encode((call_id, caller.account, caller.user_id, target, request.target, request.body)))
+    return Invocation(digest.digest(), parse_attempt(head.get(ATTEMPTS, b"")))
+
+
+def identify_messages(
+    head: Head, caller: Caller, queue_uid: int, entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry]
+) -> list[tuple[Invocation, bytes]] | None:
+    """Returns the identity of each message of a send with the MD5 of its body, or None if the call has no id or is not
+    valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""
+    call_id = head.get(ID)
+    if not call_id:
+        return None
+    digest, contents = new_md5(), []
+    try:
+        for entry in entries:
+            contents.append((raw_of_body(entry.message_body), _get_options(entry)))
+        digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
+    except UnicodeEncodeError:
+        return None
+    key, attempt = digest.digest(), parse_attempt(head.get(ATTEMPTS, b""))
+    if len(contents) == 1:
+        return [(Invocation(key, attempt), contents[0][0])]
+    key = key[:-1]
+    return [(Invocation(key + _INDEXES[index], attempt), md5) for index, (md5, _) in enumerate(contents)]
 
 
 @lru_cache(32)

@@ -44,7 +44,7 @@ from cqs.api.context import get_queue
 from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.invocations import ATTEMPTS, parse_attempt, read_invocation
+from cqs.api.invocations import ATTEMPTS, identify_messages, parse_attempt, read_invocation
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.codec import REQUEST_ID
@@ -338,10 +338,12 @@ class Pipeline:
         for call in group.calls:
             request_bytes += len(call.request.body)
             trace_header = find_trace_header(call.head)
-            invocation = read_invocation(call.request, call.head, call.caller) if needs_invocation else None
-            for index, entry in enumerate(_list_entries(call)) if group.is_batch else ((0, call.given),):
-                own = invocation.for_entry(index) if invocation and group.is_batch else invocation
-                given = messages.parse_message(engine, queue, entry, trace_header, own)
+            entries = _list_entries(call) if group.is_batch else (call.given,)
+            identities = needs_invocation and identify_messages(call.head, call.caller, queue.uid, entries)
+            for entry in entries:
+                given = messages.parse_message(
+                    engine, queue, entry, trace_header, identities.pop(0) if identities else None
+                )
                 inputs.append(send.check(engine, queue, given))
         is_joinable = send.is_joinable(engine, queue, is_fifo=queue.settings.is_fifo)
         if permit is not None and not permit.try_acquire(weigh_entries(request_bytes, len(inputs))):

@@ -8,7 +8,7 @@ from functools import partial
 from cqs import limits
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
-from cqs.api.actions.messages import parse_message
+from cqs.api.actions.messages import identify, parse_message
 from cqs.api.context import Context
 from cqs.errors import BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
 from cqs.message import format_sequence
@@ -43,13 +43,12 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     failed: list[BatchResultErrorEntry] = []
     parsed: list[SendMessageBatchRequestEntry] = []
     drafts: list[MessageInput] = []
-    trace_header, invocation = find_trace_header(context.head), context.read_invocation()
-    for index, entry in enumerate(request.entries):
+    trace_header = find_trace_header(context.head)
+    for entry, identity in zip(request.entries, identify(context, queue, request.entries), strict=True):
         if queue.settings.is_fifo:
             _require_fifo_ids(entry, queue.settings)
         try:
-            own = invocation and invocation.for_entry(index)
-            drafts.append(parse_message(context.engine, queue, entry, trace_header, own))
+            drafts.append(parse_message(context.engine, queue, entry, trace_header, identity))
             parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))

@@ -18,6 +18,7 @@ from cqs.api.actions.message_attributes import (
     to_wire,
 )
 from cqs.api.context import Context
+from cqs.api.invocations import identify_messages
 from cqs.api.request import HELD, read_held_ms
 from cqs.errors import Overloaded, StoreBehind
 from cqs.identity import Caller
@@ -62,7 +63,8 @@ SYSTEM_ATTRIBUTES = frozenset(
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Stores one message, and returns its id and digests. Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    message = parse_message(context.engine, queue, request, find_trace_header(context.head), context.read_invocation())
+    (identity,) = identify(context, queue, [request])
+    message = parse_message(context.engine, queue, request, find_trace_header(context.head), identity)
     sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
     return to_send_result(request, sent)
 
@@ -150,15 +152,25 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
+def identify(
+    context: Context, queue: Queue, entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry]
+) -> Sequence[tuple[Invocation, bytes] | None]:
+    """Returns what `parse_message` needs to make a retry of each message known. FIFO sends have their own ids."""
+    is_needed = context.engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
+    return (is_needed and identify_messages(context.head, context.caller, queue.uid, entries)) or [None] * len(entries)
+
+
 def parse_message(
     engine: Engine,
     queue: Queue,
     request: SendMessageRequest | SendMessageBatchRequestEntry,
     trace_header: str | None,
-    invocation: Invocation | None = None,
+    identity: tuple[Invocation, bytes] | None = None,
 ) -> MessageInput:
     """Converts a send, or an entry of a batch, into the service's input. `trace_header` is for a message without one of
-    its own. Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
+    its own, and `identity` is from `identify_messages`. Raises InvalidParameterValue for errors in the wire format; the
+    service checks the rest."""
+    invocation, md5 = identity or (None, b"")
     return MessageInput(
         body=request.message_body,
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
@@ -170,6 +182,7 @@ def parse_message(
         else trace_header,
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
+        md5=md5,
         invocation=invocation,
     )
 
