@@ -92,6 +92,10 @@ DECLARATION_ROWS = Feature(
     "declaration rows", "A users file of this size needs", 1, False,
     ("DeclarationRow.name", "DeclarationRow.over_ms", "DeclarationRow.user", "DeclarationRow.key"),
 )  # fmt: skip
+RECENT_SENDS = Feature(
+    "recent sends", "Recognized retries need", 1, False,
+    ("Message.invocation", "Invocation.key", "Invocation.attempt", "Invocation.origin"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

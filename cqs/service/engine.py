@@ -27,7 +27,6 @@ from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.moves.table import MoveTable
 from cqs.service.pools.rules import read_sequence
-from cqs.service.send_attempts import SendAttempts
 from cqs.service.topics.registry import TopicRegistry
 from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
@@ -115,8 +114,6 @@ class Engine:
     intent_log: IntentLog | None = None
     """Keeps an intent for each write that adds or ends messages. It is the journal, if there is one."""
     coalescer: Coalescer = field(init=False)
-    send_attempts: SendAttempts | None = field(init=False)
-    """Recognizes the retries of sends, if this node has the store to itself."""
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
@@ -153,9 +150,6 @@ class Engine:
         object.__setattr__(self, "coherence", coherence)
         coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)
         object.__setattr__(self, "coalescer", coalescer)
-        recent = getattr(self.store, "recent_sends", None)
-        is_tracking = self.cluster.is_standalone and self.tuning.is_retry_dedup_on
-        object.__setattr__(self, "send_attempts", SendAttempts(recent) if recent and is_tracking else None)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
         topics = TopicRegistry(self.store, self.rng, is_standalone=self.cluster.is_standalone)
         object.__setattr__(self, "topics", topics)

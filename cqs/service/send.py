@@ -3,7 +3,7 @@
     send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
 
 The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`. They leave an
-SDK's retry to `send` and `send_batch`, which look for what its other attempts stored (`cqs.service.send_attempts`).
+SDK's retry to `send` and `send_batch`, which look for what its other attempts stored (`WritePath.attempts`).
 
 A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
 earlier message with that id:
@@ -149,7 +149,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     elif write_path.repeats.is_on and len(parts) == 1 and list_repeats(messages):
         sent = await _append_repeats(engine, queue, messages)
     else:
-        if attempts := engine.send_attempts:
+        if attempts := write_path.attempts:
             attempts.begin(appends)
         try:
             if queue.pool is not None and not engine.tuning.is_strict:
@@ -213,7 +213,7 @@ async def _send_once(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
 ) -> Sequence[Sent | SqsError]:
     """Stores checked messages, except those of a retry that a server with its own store has already."""
-    attempts = engine.send_attempts
+    attempts = engine.coherence.write_path.attempts
     if attempts is None or queue.settings.is_fifo:
         return await _route(engine, queue, inputs, sender_id, producer)
     replayed: list[Sent | None] = []

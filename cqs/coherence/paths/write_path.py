@@ -32,6 +32,7 @@ from cqs.coherence.entries import Entries
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.intents import Intents
 from cqs.coherence.loading.epochs import UNKNOWN, Epochs, ObservedEpoch
+from cqs.coherence.paths.send_attempts import SendAttempts
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
@@ -75,6 +76,9 @@ class WritePath:
 
     def __post_init__(self) -> None:
         self._puts = Coalescer()
+        recent = getattr(self.store, "recent_sends", None)
+        self.attempts = SendAttempts(recent) if recent and self.cluster.is_standalone else None
+        """Recognizes the retries of sends, if this node has the store to itself."""
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
         """Returns addresses for new messages. While the cache serves the queue, they lie in the store's partition that

@@ -17,14 +17,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from typing import Protocol
 
-from cqs.message import Message
+from cqs.invocation import Invocation
 from cqs.queue import Queue
-from cqs.service.message_rules import MessageInput
 from cqs.store.recent_sends import RecentSends
 
 WAITS_MAX = 32
-Parts = Sequence[tuple[Queue, Sequence[Message | MessageInput]]]
+
+
+class Invoked(Protocol):
+    """A message, before or after it has an address."""
+
+    @property
+    def invocation(self) -> Invocation | None: ...
+
+
+Parts = Sequence[tuple[Queue, Sequence[Invoked]]]
 
 
 class SendAttempts:

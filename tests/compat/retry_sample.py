@@ -1,0 +1,73 @@
+"""A data directory with the recent sends by which retries are recognized.
+
+    python -m tests.compat.retry_sample NAME
+
+records it in retries/NAME. Never record a released one again.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import Any
+
+from tests.compat.server import ACCOUNT, HERE, Server, record_sample
+
+RETRIES = HERE / "retries"
+QUEUES = {"plain": {}, "sharded": {"cqs:shards": "3"}, "pool": {"cqs:pool": "true"}}
+_ENTRIES = [
+    {"Id": "a", "MessageBody": "twin"},
+    {"Id": "refused", "MessageBody": "\0"},
+    {"Id": "b", "MessageBody": "twin"},
+    {"Id": "c", "MessageBody": "é", "MessageAttributes": {"n": {"DataType": "Binary", "BinaryValue": "AAE="}}},
+]
+_CALLS = [
+    ("SendMessage", {"MessageBody": "one"}),
+    ("SendMessage", {"MessageBody": "one", "MessageGroupId": "tenant"}),
+    ("SendMessage", {"MessageBody": "two"}),
+    ("SendMessageBatch", {"Entries": _ENTRIES}),
+    ("SendMessageBatch", {"Entries": _ENTRIES[2:]}),
+]
+MESSAGES = 8 * len(QUEUES)
+
+
+def attempt(server: Server, number: int) -> dict[str, Any]:
+    """Makes one attempt at each call, and returns the answers by queue. The calls differ only in their content."""
+    headers = {"amz-sdk-invocation-id": "constant", "amz-sdk-request": f"attempt={number}; max=9"}
+    answers: dict[str, Any] = {name: [] for name in QUEUES}
+    for name in QUEUES:
+        for action, members in _CALLS:
+            body = json.dumps(members | {"QueueUrl": f"{server.endpoint}/{ACCOUNT}/{name}"})
+            response = server.request("POST", "/", body, server.sign(action, body) | headers)
+            assert response.status == 200, response.text
+            answer = json.loads(response.text)
+            answers[name].append(answer.get("Successful", answer))
+    return answers
+
+
+def drain(server: Server) -> int:
+    """Deletes all messages, and returns their number."""
+    count = 0
+    for name in QUEUES:
+        while messages := server.receive(name):
+            count += len(messages)
+            for message in messages:
+                server.call("DeleteMessage", name, ReceiptHandle=message["ReceiptHandle"])
+    return count
+
+
+def write_retries(server: Server) -> dict[str, Any]:
+    for name, tags in QUEUES.items():
+        server.call("CreateQueue", QueueName=name, tags=tags)
+    answers = attempt(server, 1)
+    assert drain(server) == MESSAGES
+    return {"answers": answers}
+
+
+def check_retries(server: Server, expected: dict[str, Any]) -> None:
+    assert attempt(server, 2) == expected["answers"]
+    assert drain(server) == 0
+
+
+if __name__ == "__main__":
+    record_sample(RETRIES / sys.argv[1], write_retries)
