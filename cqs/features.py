@@ -94,7 +94,7 @@ DECLARATION_ROWS = Feature(
 )  # fmt: skip
 RECENT_SENDS = Feature(
     "recent sends", "Recognized retries need", 1, False,
-    ("Message.invocation", "Invocation.key", "Invocation.attempt", "Invocation.origin"),
+    ("Message.invocation", "Invocation.key", "Invocation.attempt", "Invocation.origin", "_Meta.call"),
 )  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))

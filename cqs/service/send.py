@@ -176,7 +176,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
 
 async def find_origin(engine: Engine, queue: Queue, invocation: Invocation) -> int:
     """Returns the `Sent.origin` that a retry with this invocation would get now. Stores nothing."""
-    if attempts := engine.send_attempts:
+    if attempts := engine.coherence.write_path.attempts:
         await attempts.recent.catch_up()
         stored = attempts.recent.find(queue, invocation)
         return stored.origin if stored else 0
