@@ -14,8 +14,8 @@ one sees the other:
     a receive reads m from the store, finds by its key that n replaces it, and discards it
 
 Whatever the cache forgets, one copy stays. A copy is withdrawn only for an earlier attempt that is stored, and replaced
-only by a later one, whose sender has given up withdrawing it. A key counts only while its attempts are numbered in the
-order in which they began, which they are not if a program gives several calls one id.
+only by a later one, whose sender has given up withdrawing it. A program may give several calls one id. So a key
+counts for nothing once two attempts have one number, or an attempt began after a higher one had ended.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import combinations
 
 from cqs import ids
 from cqs.cache import sends
@@ -98,7 +98,9 @@ class RepeatedSends:
         known = await self._exchange(queue, repeats, Stage.STORED, is_everywhere=True)
         for message, copies in zip(repeats, known, strict=True):
             stage = Stage.REPLACING if copies else Stage.KEPT
-            if earlier := _choose([one for one in copies if one.address < message.address]):
+            if earlier := _choose(
+                [one for one in copies if message.invocation and one.attempt < message.invocation.attempt]
+            ):
                 stage, withdrawn[message.address] = Stage.WITHDRAWN, earlier.address
                 self.withdrawn[message.address] = earlier
             decided.setdefault(stage, []).append(message)
@@ -160,12 +162,13 @@ class RepeatedSends:
     async def _exchange(
         self, queue: Queue, messages: Sequence[Message], stage: Stage | None = None, *, is_everywhere: bool = False
     ) -> list[list[Copy]]:
-        """Records the messages at this stage, if one is given. Returns the copies of each one's call, oldest first;
+        """Records the messages at this stage, if one is given. Returns the copies of each one's call, by attempt;
         none where they may belong to several calls."""
         if not messages:
             return []
         shard = shard_of(queue)
-        keyed = sends.encode(shard, messages, stage or Stage.UNCERTAIN)
+        took_ms = self.clock.now_ms() - ids.ms_of(messages[-1].address) if stage and stage > Stage.STORED else 0
+        keyed = sends.encode(shard, messages, stage or Stage.UNCERTAIN, max(0, min(took_ms, sends.TOOK_MS_MAX)))
         try:
             found = await self.cache.record_sends(shard, keyed, stage is not None, is_everywhere)
         except CacheUnavailable:
@@ -184,10 +187,13 @@ def _may_discard(message: Message) -> bool:
 
 
 def _is_one_call(copies: Sequence[Copy]) -> bool:
-    return all(
-        first.attempt < second.attempt and 0 < ids.ms_of(second.address) - ids.ms_of(first.address) <= WINDOW_MS
-        for first, second in pairwise(copies)
-    )
+    """Returns whether the attempts' numbers differ, and none began after a higher one had ended."""
+    for first, second in combinations(copies, 2):
+        later_ms = ids.ms_of(first.address) - ids.ms_of(second.address)
+        took_ms = second.took_ms if second.stage > Stage.STORED else DECIDED_MS
+        if first.attempt == second.attempt or not -WINDOW_MS <= later_ms < took_ms:
+            return False
+    return True
 
 
 def _choose(copies: Sequence[Copy]) -> Copy | None:
@@ -199,6 +205,8 @@ def _choose(copies: Sequence[Copy]) -> Copy | None:
 
 def _find_substitute(address: int, copies: Sequence[Copy]) -> Copy | None:
     """Returns the copy that makes the one at this address unneeded, if there is one."""
-    best = _choose(copies)
-    is_withdrawn = any(one.address == address and one.stage is Stage.WITHDRAWN for one in copies)
-    return best if best and (is_withdrawn or (best.stage is Stage.REPLACING and best.address > address)) else None
+    best, own = _choose(copies), next((one for one in copies if one.address == address), None)
+    if best is None or own is None:
+        return None
+    is_replaced = best.stage is Stage.REPLACING and best.attempt > own.attempt
+    return best if is_replaced or own.stage is Stage.WITHDRAWN else None

@@ -26,7 +26,7 @@ async def look(bench, call=1):
 class SendRules:
     async def test_put_records_its_send_even_on_an_absent_shard(self, absent) -> None:
         await absent.cache.put(absent.shard, [build(absent, 5), SentEntry(address=6, sent_ms=0)])
-        assert await look(absent) == [Copy(5, 1, Stage.STORED, 0, 7)]
+        assert await look(absent) == [Copy(1, 5, Stage.STORED, 0, 7)]
         assert await look(absent, 2) == []
 
     async def test_only_an_overtaken_attempt_is_put_without_content(self, standard) -> None:

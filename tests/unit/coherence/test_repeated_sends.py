@@ -119,6 +119,14 @@ async def test_slow_first_attempt_is_discarded(site):
     assert await count_delivered(site) == 0
 
 
+@pytest.mark.parametrize("order", [1, -1])
+async def test_first_attempt_may_begin_while_its_retry_is_under_way(site, order):
+    for resume in [await stall(site, 2), await stall(site, 1)][::order]:
+        site.town.clock.advance_ms(1)
+        await resume()
+    assert await count_delivered(site) == 1
+
+
 @pytest.mark.parametrize("failures", [0, 1])
 async def test_retry_withdraws_its_copy_if_the_first_ends_meanwhile(site, failures):
     first, second = await stall(site, 1), await stall(site, 2)
@@ -196,7 +204,7 @@ async def test_retry_of_a_write_in_doubt_is_delivered_once(site, is_done):
     assert await count_delivered(site) == 1
 
 
-@pytest.mark.parametrize("numbers", [(1, 1, 2), (2, 1, 1), (2, 2), (2, 1, 3), (1,) * 20 + (2,)])
+@pytest.mark.parametrize("numbers", [(1, 1, 2), (2, 1), (2, 2), (2, 1, 3), (1,) * 20 + (2,)])
 async def test_calls_with_a_constant_id_are_all_delivered(site, numbers):
     for number in numbers:
         await attempt(site, number)

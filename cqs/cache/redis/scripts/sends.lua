@@ -4,7 +4,7 @@
 --
 -- Each hash is a generation, and the one with the higher number is the newer.
 
-local KEY_BYTES, RECORD_BYTES, ATTEMPT_AT, FULL_BYTES = 24, 36, 17, 16 * 36
+local KEY_BYTES, RECORD_BYTES, ATTEMPT_AT, FULL_BYTES = 24, 38, 17, 16 * 38
 local KEY_COST, RECORD_COST = 96, 48
 local FIRSTS = { 'cqs:sends:0', 'cqs:sends:1', period = 300000, divisor = 10 }
 local REPEATS = { 'cqs:repeats:0', 'cqs:repeats:1', period = 3600000, divisor = 40 }
