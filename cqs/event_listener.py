@@ -41,7 +41,7 @@ class EventListener(Protocol):
 
     def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
         """Reports, in place of `deleted`, that undelivered messages were deleted because another attempt at their send
-        is stored too. Each is given as its address and that of the copy that stays, which is in the same shard."""
+        is stored too. Each is given as its address and that of the copy that stays, which may be in another shard."""
 
     def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
         """Reports, in place of `received`, that the retry of a receive got the leases of an earlier attempt."""

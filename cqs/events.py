@@ -257,6 +257,16 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive, without a queue: all queues have been counted. If a message left a queue's present generation before this
     time, an earlier census shows it gone. Only a later one may show a message that was stored over a minute late, or
     whose queue a node failed to mark as sent to (`cqs.node.census`)."""
+    invocation: int = 0
+    attempt: int = 1
+    """sent, and doubtful about a send: a hash that is the same in each of an SDK's attempts to send this message
+    (`cqs.invocation`), and the number of the attempt."""
+    is_replay: bool = False
+    """deduplicated, received: a retry was answered with what another attempt had stored or taken.
+    given_back: a retry has taken over this receive, and the times are the retry's."""
+    other_copy: str = ""
+    """deleted: no consumer did it. The message was discarded for this copy, which another attempt has stored.
+    deduplicated: that copy's event, which names the discarded one."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -17,6 +17,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.events import Found, Write
+from cqs.invocation import Invocation
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 
@@ -33,6 +34,8 @@ class Intent(msgspec.Struct, frozen=True, gc=False, eq=False):
     """For a move, the address of each message's copy in `target`. The copies have an intent of their own."""
     message_ids: Sequence[str] = ()
     """In the intent of those copies, their message ids, which may differ from their addresses."""
+    invocations: Sequence[Invocation | None] = ()
+    """For a send, the attempt that each message came with."""
 
 
 class IntentLog(Protocol):

@@ -37,6 +37,7 @@ from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD
 from spark_jobs.checks.publishes import Publishes
 from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled
+from spark_jobs.checks.retries import pair_copies
 from spark_jobs.checks.statement import Ledger, build_statement
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended
@@ -191,6 +192,8 @@ def _judge(
     """Returns the messages, and the signs of a missing node if they were looked for."""
     events = union_all(journal.events, journal.publishes) if journal.publishes else journal.events
     steps, signs = select_steps(events).selectExpr("*", "true AS is_new"), dict[str, int]()
+    if any(file.retried_ms for file in journal.summaries):
+        steps = union_all(steps, pair_copies(journal.events.selectExpr("*", "true AS is_new"), stage))
     if stored is not None:
         steps = union_all(steps, stored.selectExpr("address", "uid", "md5", f"'{STORED}' AS event"))
 

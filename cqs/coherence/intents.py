@@ -49,7 +49,13 @@ class Intents:
     def begin_append(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> Sequence[Intent]:
         if self._log is None:
             return ()
-        return self.begin(Write.ADD, [(queue, [one.address for one in messages]) for queue, messages in parts])
+        now_ms = self._now_ms()
+        opened = [
+            Intent(Write.ADD, queue, [one.address for one in new], now_ms, invocations=[one.invocation for one in new])
+            for queue, new in parts
+        ]
+        self._log.begin(opened)
+        return opened
 
     def begin_move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> Sequence[Intent]:
         if self._log is None:

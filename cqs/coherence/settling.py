@@ -153,4 +153,5 @@ def _select(intent: Intent, addresses: Collection[int]) -> Intent:
         addresses=list(compress(intent.addresses, chosen)),
         to_addresses=list(compress(intent.to_addresses, chosen)),
         message_ids=list(compress(intent.message_ids, chosen)),
+        invocations=list(compress(intent.invocations, chosen)),
     )

@@ -35,6 +35,7 @@ from cqs.journal.values import (
     flatten_intent,
     flatten_moves,
     flatten_receives,
+    flatten_replays,
     flatten_sends,
     measure_attributes,
     restore_intent,
@@ -163,7 +164,9 @@ class Journal:
         return list(taken.values())
 
     def _sample_intent(self, intent: Intent) -> PlainIntent:
-        columns = {name: [*getattr(intent, name)] for name in ("addresses", "to_addresses", "message_ids")}
+        columns = {
+            name: [*getattr(intent, name)] for name in ("addresses", "to_addresses", "message_ids", "invocations")
+        }
         copies = columns["to_addresses"] or columns["addresses"]
         is_kept = [bool(self.sample(pair)) for pair in zip(columns["addresses"], copies, strict=False)]
         return flatten_intent(replace(intent, **{name: [*compress(one, is_kept)] for name, one in columns.items()}))
@@ -194,13 +197,23 @@ class Journal:
         self._put(event, queue, flatten_receives(queue, received, self._has_digests), receiver_id)
 
     def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.deduplicated(queue, addresses)
+        self._put(EventName.DEDUPLICATED, queue, [*self.sample(addresses)], (True, ""))
 
     def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
-        self.deleted(queue, [address for address, _ in copies])
+        for address, kept in copies:
+            self._put(EventName.DEDUPLICATED, queue, [*self.sample([kept])], (True, ids.text_of(address)))
+            self._put(EventName.DELETED, queue, [*self.sample([address])], ids.text_of(kept))
 
     def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
-        self.received(queue, received, is_from_store=False, receiver_id=receiver_id)
+        self._release_replaced(queue, received)
+        values = flatten_replays(queue, self._sampled(received), self._has_digests)
+        self._put(EventName.RECEIVED, queue, values, receiver_id)
+
+    def _release_replaced(self, queue: Queue, received: Sequence[Received]) -> None:
+        """Records the receives whose leases these have taken over as given back, so that no reader counts them."""
+        taken_over = [one for one in self._sampled(received) if one.replaced_number]
+        earlier = [replace(one, receive_number=one.replaced_number) for one in taken_over]
+        self._put(EventName.GIVEN_BACK, queue, flatten_replays(queue, earlier, has_digests=False))
 
     def publish_replayed(self, topic: Topic, count: int) -> None:
         """Records nothing, since the sends of the copies show it."""
@@ -215,6 +228,7 @@ class Journal:
         self._empty_receives[queue.uid] = (queue, count + 1, now_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
+        self._release_replaced(queue, received)
         self._put(EventName.GIVEN_BACK, queue, flatten_receives(queue, self._sampled(received), has_digests=False))
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:

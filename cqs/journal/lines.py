@@ -35,6 +35,8 @@ from cqs.journal.records import LAYOUTS, LINES_MAX, MORE, PLACE, Place, Record
 from cqs.util.crc import crc32
 
 _DIGEST_BYTES = 16
+_HASH_PRIME = (1 << 53) - 111
+"""The largest prime that every reader of JSON holds exactly."""
 _flat = chain.from_iterable
 _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Line)}
 Fields = dict[str, Any]
@@ -103,17 +105,25 @@ def _encode_values(layout: Sequence[str], values: list[Any]) -> Iterator[bytes]:
         yield b'"md5":["%b"]' % hexlify(digests, ",", _DIGEST_BYTES).replace(b",", b'","')
     if any(attributes := columns.pop("attributes", ())):
         columns |= _of_attributes([one or {} for one in attributes])
+    if any(invocations := columns.pop("invocation", ())):
+        columns["invocation"] = [int.from_bytes(one[0]) % _HASH_PRIME if one else 0 for one in invocations]
+        columns["attempt"] = [one[1] if one else 1 for one in invocations]
     yield encode_members(shortened(columns))
 
 
 def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fields:
+    """Returns what each call's events share. A discard has its other copy in place of a delete's time."""
     match event:
         case EventName.SENT:
             return _named(("sender_id", "sent_ms"), common)
         case EventName.RECEIVED | EventName.FROM_STORE:
             return {"receiver_id": common, "call": firsts}
         case EventName.DELETED:
-            return {"begun_ms": common}
+            if str not in map(type, common):
+                return {"begun_ms": common}
+            return _named(("begun_ms", "other_copy"), [(0, one) if type(one) is str else (one, "") for one in common])
+        case EventName.DEDUPLICATED:
+            return _named(("is_replay", "other_copy"), [one or (False, "") for one in common])
         case EventName.MOVED:
             return _named(("to_queue", "to_uid", "to_generation", "to_shard"), common)
     return {}

@@ -82,7 +82,7 @@ class Recorder:
             file_bytes_max=rules.file_bytes_max,
             file_age_ms=rules.file_age_ms,
         )
-        self._adopted = {key: intents for key, intents in state.intents.items() if isinstance(key, str)}
+        self._adopted = {key: records.to_orphans(own) for key, own in state.intents.items() if isinstance(key, str)}
 
     def resume(self) -> None:
         """Goes back to the checkpoint of a killed recorder. Raises ValueError without one, and OSError if the files are
@@ -144,7 +144,7 @@ class Recorder:
         """Takes over the intents that ended servers have left in the folder. The next report has them."""
 
         def keep(found: Orphans) -> None:
-            self._state.intents.update(found.items())
+            self._state.intents.update({key: [*own] for key, own in found.items()})
             self._adopted |= found
             self._save()
 
@@ -178,7 +178,7 @@ class Recorder:
         if calls:
             self._write(calls)
         unsettled = [intents for intents in state.intents.values() if any(one[0] != records.HIDE for one in intents)]
-        left = {f"{state.incarnation}.{index}": intents for index, intents in enumerate(unsettled)}
+        left = {f"{state.incarnation}.{index}": records.to_orphans(intents) for index, intents in enumerate(unsettled)}
         orphans.leave(self._rules.folder, state.incarnation, left)
         if spool.is_incomplete or state.unreported:
             self._writer.abandon()

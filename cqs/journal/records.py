@@ -31,11 +31,14 @@ PLACE = ("account", "queue", "uid", "generation", "is_fifo", "is_pool", "is_sing
 """The fields of a Place, which is a queue or one of its shards."""
 NOWHERE: Place = "", "", 0, 0, False, False, False, 0
 Record = tuple[str, int, Any, Any, list[Any] | tuple[Any, ...]]
-PlainIntent = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
-"""The fields of a `cqs.intent.Intent`."""
+PlainInvocation = tuple[bytes, int]
+Orphan = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
+"""The fields of a `cqs.intent.Intent` that are needed to settle it."""
+PlainIntent = tuple[*Orphan, *tuple[PlainInvocation | None, ...]]
+"""Those fields, followed by the intent's invocations."""
 HIDE = "hide"
 """The write of an intent to change leases. In place of addresses, it has the values of their `hidden` events."""
-Orphans = dict[str, list[PlainIntent]]
+Orphans = dict[str, list[Orphan]]
 """The intents that dead servers left open, by a key for each write."""
 
 MORE = "more"
@@ -52,7 +55,8 @@ LAYOUTS: dict[str, tuple[str, ...]] = {event.value: (MORE,) for event in EventNa
         *("bytes", "attribute_bytes", "tenant", "message_id"),
     ),
 }
-"""The fields of `cqs.events.Line` that a record has for each event. Addresses are numbers, and digests are bytes."""
+"""The fields of `cqs.events.Line` that a record has for each event. Addresses are numbers, and digests are bytes.
+An invocation is a PlainInvocation."""
 Note = tuple[str, str, dict[str, Any]]
 """An entry that the recorder sends to the server's log: its level, event and fields."""
 GOODBYE = b""
@@ -105,7 +109,7 @@ def split(record: Record) -> Iterator[Record]:
 
 def to_doubtful(intent: PlainIntent, outcome: str, at_ms: int) -> Iterator[Record]:
     """Yields the events that stand for an intent whose write got no ordinary event."""
-    write, place, addresses, begun_ms, target, to_addresses, message_ids = intent
+    write, place, addresses, begun_ms, target, to_addresses, message_ids, *invocations = intent
     shared = {"intent": write, "begun_ms": begun_ms, "outcome": outcome}
     if write == "purge":
         yield EventName.QUEUE_DOUBTFUL.value, at_ms, place, "", [shared]
@@ -121,7 +125,14 @@ def to_doubtful(intent: PlainIntent, outcome: str, at_ms: int) -> Iterator[Recor
         event["to_address"] = to_address
     for event, message_id in zip(events, message_ids, strict=False):
         event["message_id"] = message_id
+    for event, invocation in zip(events, invocations, strict=False):
+        event["invocation"] = invocation
     yield from split((EventName.DOUBTFUL.value, at_ms, place, "", events))
+
+
+def to_orphans(intents: list[PlainIntent]) -> list[Orphan]:
+    """Leaves out the invocations, which the events of `to_doubtful` have."""
+    return [intent[:7] for intent in intents]
 
 
 def pack_report(report: Report) -> bytes:

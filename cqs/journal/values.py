@@ -14,7 +14,7 @@ from cqs.cache.interface import Received
 from cqs.digests import raw_of_body
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, Write
 from cqs.intent import Intent
-from cqs.journal.records import Place, PlainIntent
+from cqs.journal.records import Orphan, Place, PlainIntent
 from cqs.message import Attribute, Message
 from cqs.pool import Pool
 from cqs.queue import Queue, Settings
@@ -55,10 +55,14 @@ def _restore_queue(place: Place) -> Queue:
 def flatten_intent(intent: Intent) -> PlainIntent:
     place, target = to_place(intent.queue), None if intent.target is None else to_place(intent.target)
     to_addresses, message_ids = [*intent.to_addresses], [*intent.message_ids]
-    return str(intent.write), place, [*intent.addresses], intent.begun_ms, target, to_addresses, message_ids
+    plain = str(intent.write), place, [*intent.addresses], intent.begun_ms, target, to_addresses, message_ids
+    if not any(intent.invocations):
+        return plain
+    invocations = tuple([None if one is None else (one.key, one.attempt) for one in intent.invocations])
+    return plain + invocations  # type: ignore[return-value]
 
 
-def restore_intent(plain: PlainIntent) -> Intent:
+def restore_intent(plain: Orphan) -> Intent:
     """Undoes `flatten_intent`. Of the queues, only the fields of a Place are set."""
     write, place, addresses, begun_ms, to_place, to_addresses, message_ids = plain
     target = _restore_queue(to_place) if to_place else None
@@ -76,6 +80,9 @@ def flatten_sends(queue: Queue, messages: Sequence[Message], has_digests: bool) 
             if given := one.attributes:
                 more["attributes"] = {each.name: each.value[:STATED_MAX] for each in given if each.name in _ATTRIBUTES}
                 more["attribute_bytes"] = measure_attributes(given)
+        if (invocation := one.invocation) is not None:
+            more = more or {}
+            more["invocation"] = invocation.key, invocation.attempt
         body = one.body
         size = len(body) if body.isascii() else len(body.encode(errors="replace"))
         values += one.address, (one.md5 or _hash(body)) if has_digests else b"", size, more
@@ -109,6 +116,11 @@ def flatten_receives(queue: Queue, received: Sequence[Received], has_digests: bo
             more,
         )
     return values
+
+
+def flatten_replays(queue: Queue, received: Sequence[Received], has_digests: bool) -> list[Any]:
+    rows = (flatten_receives(queue, [one], has_digests) for one in received)
+    return [value for *fields, more in rows for value in (*fields, (more or {}) | {"is_replay": True})]
 
 
 def _describe_order(queue: Queue, one: Message | Received) -> dict[str, Any]:

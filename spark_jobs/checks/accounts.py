@@ -14,7 +14,7 @@ from pyspark.sql import functions as F
 
 from cqs.statement import WINDOW_MS, Counts, Example, Status, WindowVerdict
 from spark_jobs.checks.evidence import Doubt
-from spark_jobs.checks.figures import add_up
+from spark_jobs.checks.figures import DUPLICATES, add_up
 from spark_jobs.checks.findings import FINDINGS, LOSSES, kind_in
 from spark_jobs.common.staging import aggregate, timestamp_of, union_all
 from spark_jobs.journal.tables import QUEUE, to_arrow
@@ -56,7 +56,7 @@ def count_windows(messages: DataFrame, found: DataFrame | None, by: Sequence[str
     is_wrong, is_loss = f"status = '{Status.VIOLATION}'", kind_in(*LOSSES)
     states = [f"int(state = '{name}') AS {name}" for name in ("ended", "open")]
     own = messages.selectExpr(
-        *by, "int(coalesce(is_followed, is_known)) AS sent", *states, "greatest(deliveries - 1, 0) AS duplicates"
+        *by, "int(coalesce(is_followed, is_known)) AS sent", *states, f"{DUPLICATES} AS duplicates"
     )
     if found is None:
         return aggregate(own, by, *add_up(("sent", "ended", "open", "duplicates")))

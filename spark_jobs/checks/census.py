@@ -122,6 +122,8 @@ class Censuses:
         if not (self._records and own and ids.parse(own[0].address)) or any(_is_consumed(step, own) for step in own):
             return []
         place, stored_ms = min(own, key=lambda step: step.event == EventName.DEDUPLICATED), find_stored_ms(own)
+        if place.event == EventName.DEDUPLICATED and place.message_id:  # It has the shard of a discarded copy.
+            return []
         if stored_ms is None and any(step.outcome == Found.ABSENT for step in own):
             return []
         address, shard = place.address, (place.uid, place.generation, place.shard)

@@ -2,6 +2,7 @@
 rule.
 
     duplicate           any such delivery. λ = Mdup / M (BDQS, section V.A) counts them all, as receivers see them
+    stored twice        a duplicate too: another attempt at its send stored a message, which was delivered before it
     hidden too short    an earlier receive or a visibility change still hid the message
     resurrected         its delete had been acknowledged, or it had moved to another queue. SQS allows this, rarely;
                         CQS promises that it never happens while no replica is lost
@@ -22,21 +23,24 @@ from spark_jobs.checks.evidence import Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.history import History, Repeat, order_of
 from spark_jobs.checks.window import format_exactly
-from spark_jobs.journal.tables import QUEUE, Step
+from spark_jobs.journal.tables import OTHER_COPY, QUEUE, Step
 
 TIMED_OUT = "timeout ran out"
 SHOWN = "made visible"
 TOO_SHORT = "hidden too short"
 DELETED = "after its delete"
+STORED_TWICE = "stored twice"
 REASONS = {
     "again_timed_out": TIMED_OUT,
     "again_made_visible": SHOWN,
     "again_hidden_too_short": TOO_SHORT,
     "again_after_delete": DELETED,
+    "again_stored_twice": STORED_TWICE,
 }
 """The reasons of duplicates, by the name of their count."""
 _RACE_MS = 1_000
 LATE_CHANGE = "a change of visibility after the timeout had ended"
+RETRY = "the retry of a send"
 
 
 def check_deliveries(history: History, evidence: Evidence) -> Iterator[Finding]:
@@ -45,6 +49,11 @@ def check_deliveries(history: History, evidence: Evidence) -> Iterator[Finding]:
     first_ms, count = message.first_received_ms, message.deliveries
     if count > 1:
         yield history.note(Kind.DUPLICATE, first_ms, Status.ALLOWED, f"{count} deliveries")._replace(amount=count - 1)
+    others = [(step.begun_ms, step.message_id) for step in history.select(OTHER_COPY) if step.begun_ms]
+    if first_ms and others and min(others) < (first_ms, message.address):
+        message.is_second_copy, judged = True, Judgement(first_ms, Status.EXPLAINED, RETRY)
+        message.redeliveries.append(Repeat(first_ms, STORED_TWICE))
+        yield history.note(Kind.DUPLICATE, first_ms, judged, f"its send was also stored as {min(others)[1]}")
     if message.pops > 1:
         judged = evidence.judge(Kind.POPPED_TWICE, first_ms or 0, message.last_ms)
         yield history.note(Kind.POPPED_TWICE, first_ms, judged, f"{message.pops} pops")

@@ -28,12 +28,14 @@ IS_RECEIVED = "is_known AND deliveries > 0"
 """The SQL condition that a message was both sent and delivered, and so has a latency."""
 WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"
 """The SQL for the latency of a delivered message."""
+DUPLICATES = "greatest(deliveries - 1, 0) + int(is_second_copy IS TRUE)"
+"""The SQL for how many of a message's deliveries were duplicates."""
 FATES = {
     "acknowledged": "count_if(is_known)",
     "received": f"count_if({IS_RECEIVED})",
     "deleted": "count_if(is_known AND fate = 'deleted')",
     "ended_otherwise": "count_if(is_known AND fate NOT IN ('', 'deleted'))",
-    "duplicates": "sum(greatest(deliveries - 1, 0))",
+    "duplicates": f"sum({DUPLICATES})",
     "held": "count_if(deliveries > 0 AND fate = '' AND NOT is_passed)",
     "holes": "count_if(is_heard AND (NOT is_known OR fate = ''))",
 }

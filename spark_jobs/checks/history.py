@@ -122,6 +122,8 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """A pop deleted it, and it reached nobody."""
     is_closed: bool = False
     """Whether the message's history is final, so that no further step is expected."""
+    is_second_copy: bool = False
+    """Whether it was delivered after the message of another attempt at its send."""
     redeliveries: list[Repeat] = []
     findings: list[Finding] = []
     timeline: list[TimelineStep] = []
@@ -182,6 +184,11 @@ class History:
         """The steps that show that an unrecorded move has stored it."""
         self.gone = next((step for step in self.ends if step.event != EventName.EXPIRED), None)
         """Its first delete or move."""
+        self.replaced = [step for step in self.select(EventName.DEDUPLICATED) if step.message_id]
+        """The steps that name the copies which were discarded for it."""
+        discards = (step for step in self.select(EventName.DELETED) if step.message_id)
+        self.discard = None if self.deliveries else next(discards, None)
+        """The delete that discarded it, undelivered, for another copy."""
         self.address_ms = parse_address_ms(self.steps[0].address)
         self.message = message = self._summarize()
         self.queue = queues.get(message.uid) or QueueFacts()

@@ -26,6 +26,7 @@ from spark_jobs.checks.fifo import check_timeline, select_timeline
 from spark_jobs.checks.history import MESSAGES
 from spark_jobs.checks.messages import add_steps, judge_batches
 from spark_jobs.checks.moves import link_moves
+from spark_jobs.checks.retries import link_deliveries
 from spark_jobs.checks.survey import Survey, survey_queues
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import materialize, to_spark, union_all
@@ -93,6 +94,8 @@ def _apply_rules(steps: DataFrame, survey: Survey, evidence: Evidence, stage: st
     schema = add_steps(fields) if keeps_steps else MESSAGES
     if "has_unrecorded_moves" in survey.features:
         steps = link_moves(steps)
+    if "has_other_copies" in survey.features:
+        steps = link_deliveries(steps, stage)
     in_order = sort_steps(steps, fields, has_census="has_census" in survey.features)
     judge = partial(judge_batches, queues=survey.facts, evidence=evidence, schema=schema)
     messages = with_times(in_order.mapInArrow(judge, to_spark(schema)))

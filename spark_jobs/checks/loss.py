@@ -21,6 +21,9 @@ Two ends leave no record, and make a message undecided too: Cassandra's own expi
 and a purge with an unknown outcome on a server until 0.7. If the queues were drained, a message that nobody received is
 lost as well.
 
+A copy that was **discarded**, because another attempt at its send is stored too, counts as no message. The other copy
+is followed in its place, and is lost if it does not exist, or if each was discarded for the other.
+
 A pop is a receive that deletes its message before it answers. If a fault keeps it from answering, the message has
 ended: that is the price of single delivery.
 """
@@ -45,6 +48,7 @@ UNKNOWN_PURGE = "a purge or deletion of its queue had an unknown outcome"
 TOO_OLD = "it is older than any retention period"
 NOT_RECORDED = "its send is not recorded, but it was seen later"
 IN_A_GAP = "its end may be among events that are missing from the journal"
+BOTH_DISCARDED = "its two copies were discarded for each other"
 PURGE_MS_MAX = 60_000
 """A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
 _FATES: dict[str, str] = {
@@ -59,7 +63,10 @@ def decide_fate(history: History, evidence: Evidence) -> None:
     """Applies rules 1 to 4. Enters what ended the message or that it is gone, and whether that is final."""
     message = history.message
     is_cancelled = message.is_pool and not (message.deliveries or message.is_unanswered)
-    if message.deleted_ms and not is_cancelled:
+    if history.discard:
+        message.fate, message.ended_ms = "discarded", message.deleted_ms
+        message.is_known = message.is_followed = message.is_heard = _is_last_copy(history)
+    elif message.deleted_ms and not is_cancelled:
         message.fate, message.ended_ms = "deleted", message.deleted_ms
     elif message.moved_ms:
         message.fate, message.ended_ms = "moved", message.moved_ms
@@ -85,12 +92,25 @@ def decide_fate(history: History, evidence: Evidence) -> None:
     message.is_closed = is_over and max(message.last_ms, message.ended_ms or 0) <= final_ms
 
 
+def _is_last_copy(history: History) -> bool:
+    """Returns whether the message is the later of two that were discarded for each other."""
+    kept = history.discard.message_id if history.discard else None
+    return any(kept == step.message_id < step.address for step in history.replaced)
+
+
 def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
     """Returns when a record first showed the message gone. The age of the oldest message covers recorded sends only."""
     stored_ms = history.sends[0].at_ms if history.sends else find_stored_ms(history.steps) or history.address_ms
     times = [step.at_ms for step in history.select(MISSING)]
     if history.handovers and not history.sightings:
         times += [max(step.at_ms, stored_ms) for step in history.adds if step.outcome == Found.ABSENT]
+    elif history.replaced and not history.sightings:
+        since_ms = history.replaced[0].at_ms + evidence.skew_ms
+        times += [
+            max(step.at_ms, stored_ms)
+            for step in history.adds
+            if step.outcome == Found.ABSENT and step.at_ms > since_ms
+        ]
     times = [at_ms for at_ms in times if stored_ms <= at_ms <= evidence.recorded_ms]
     queue = history.queue if history.sends else QueueFacts()
     passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
@@ -172,6 +192,8 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
     if message.is_unanswered:
         detail = UNANSWERED if any(step.is_pop for step in history.select(EventName.GIVEN_BACK)) else UNKNOWN_POP
         yield history.note(Kind.LOST_TO_POP, since_ms, Status.ALLOWED, detail)
+    if _is_last_copy(history):
+        yield history.note(Kind.LOST, since_ms, evidence.judge(Kind.LOST, since_ms, message.last_ms), BOTH_DISCARDED)
     if message.fate or message.is_unanswered:
         return
 

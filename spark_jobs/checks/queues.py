@@ -19,7 +19,7 @@ from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
-from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, IS_SOURCE_GONE, QUEUE, event_in
+from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, IS_SOURCE_GONE, OTHER_COPY, QUEUE, event_in
 
 CALL_COUNTS = ("receives", "empty", "given_back")
 BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")
@@ -91,6 +91,7 @@ def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
         f"max({event_in(CENSUS)}) AS has_census",
         f"max({event_in(EventName.DOUBTFUL)}) AS has_doubts",
         f"max({IS_SOURCE_GONE}) AS has_unrecorded_moves",
+        f"max({event_in(OTHER_COPY)}) AS has_other_copies",
         "max(run != '' OR sender != '' OR index >= 0) AS has_senders",
         *[f"min({label}) != max({label}) AS has_{name}s" for name, label in labels.items()],
     )

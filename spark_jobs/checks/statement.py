@@ -132,7 +132,7 @@ def _describe(ledger: Ledger, gaps: Sequence[Incident], until_ms: int, popped: i
     causes = {status: [(one.cause_ms, one.cause) for one in tallies if one.cause] for status, tallies in of.items()}
     early: Counter[Status] = Counter()
     for one in ledger.tallies:
-        early[one.status] += one.count if one.kind in (Kind.HIDDEN_TOO_SHORT, Kind.RESURRECTED) else 0
+        early[one.status] += one.count if one.kind in (Kind.HIDDEN_TOO_SHORT, Kind.RESURRECTED, Kind.DUPLICATE) else 0
     if count := early[Status.EXPLAINED]:
         named = _name(causes[Status.EXPLAINED], until_ms)
         yield f"{count:,} {plural(count, 'duplicate', 'duplicates')}, explained by {named}."

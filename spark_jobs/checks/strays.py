@@ -3,7 +3,7 @@ those that nobody sent. A message without a recorded send is unexpected, unless:
 
     intended        a write of it had an unknown outcome, so it may exist
     deduplicated    a later send was answered as its duplicate, so it was sent. If it is nowhere, that response
-                    promised a message that does not exist (never stored)
+                    promised a message that does not exist (never stored). It is lost if a copy was discarded for it
     in a gap        its address, a time-ordered id, shows that it was sent while events went missing
     older           its address shows that it was sent before the journal began
 """
@@ -55,7 +55,12 @@ def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
             yield note(Kind.ORPHAN, None)
     if answers and not (message.is_known or message.deliveries or message.fate or message.is_stored):
         may_wait = history.doubts and not (evidence.is_drained or evidence.has_store)
-        yield note(Kind.NOT_RECEIVED if may_wait else Kind.NEVER_STORED, answers[0].at_ms)
+        found = note(Kind.NOT_RECEIVED if may_wait else Kind.NEVER_STORED, answers[0].at_ms)
+        if history.replaced and found.status is Status.VIOLATION:
+            detail = f"never stored, but {history.replaced[0].message_id} was discarded for it"
+            found = found._replace(kind=Kind.LOST, detail=detail)
+            message.is_known = message.is_followed = message.is_heard = message.is_passed = True
+        yield found
     for copy in history.select(EventName.PUBLISHED):
         is_moved_here = copy.is_pool and message.moved_ms  # A pool answers with the id from the message's first queue.
         if not is_moved_here and all(step.uid != copy.uid for step in (*history.sends, *history.adds, *answers)):

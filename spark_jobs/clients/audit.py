@@ -63,7 +63,9 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules, explained: DataFra
         "count_if(outcome = 'empty') AS empty",
     )
     figures = Tables(
-        lifecycles.selectExpr("*", "true AS is_heard", "false AS is_passed", "false AS is_pool"),
+        lifecycles.selectExpr(
+            "*", "true AS is_heard", "false AS is_passed", "false AS is_pool", "false AS is_second_copy"
+        ),
         transitions.selectExpr("*", REASON),
         write_parquet(found, f"{output}/findings"),
         [_count_orders(places, rules.bucket_ms), called],

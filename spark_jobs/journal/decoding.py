@@ -144,6 +144,8 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
         hashes = _hash_censuses(line) if file.censuses or not file.active_ms else None
         file.censuses = () if hashes is None else (*file.censuses, *hashes)
         file.active_ms = max(file.active_ms, *times)
+    if "attempt" in line:
+        file.retried_ms = max(file.retried_ms, *times)
     count = line.get("count", [0])[0] or 0
     match event:
         case EventName.OPENED:

@@ -95,6 +95,8 @@ class FileSummary:
     pruned: int = 0
     published: int = 0
     """How many of the events are of publishes."""
+    retried_ms: int = 0
+    """The time of the latest line with a write of a retried send, or 0."""
     first_ms: int = 0
     last_ms: int = 0
     """The time of the latest event. For an unreadable file it is a time at which the file existed, or 0 if unknown."""
@@ -373,6 +375,7 @@ def _joined(before: FileSummary, file: FileSummary) -> FileSummary:
         sampled=max(before.sampled, file.sampled),
         pruned=before.pruned + file.pruned,
         published=before.published + file.published,
+        retried_ms=max(before.retried_ms, file.retried_ms),
         first_ms=min(before.first_ms, file.first_ms),
         last_ms=max(before.last_ms, file.last_ms),
         told_ms=file.told_ms or before.told_ms,

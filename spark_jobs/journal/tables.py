@@ -47,6 +47,8 @@ COUNTED = "counted"
 """The step that says when a census last counted the message. Its `md5` is the digest of that list."""
 SOURCE_GONE, SOURCE_ENDED = "source_gone", "source_ended"
 """The steps that tell the copy of an unrecorded move what became of its source (`spark_jobs.checks.moves`)."""
+OTHER_COPY = "other_copy"
+"""The step that names the message of another attempt at the same send (`spark_jobs.checks.retries`)."""
 QUEUE = ["account", "queue", "uid"]
 
 
@@ -123,8 +125,8 @@ may be received again before that; so it counts from when it was requested, but 
 def select_steps(events: DataFrame) -> DataFrame:
     """Converts the events to STEPS, and adds a step for the arrival of each moved message in its new queue. Only later
     events tell whether that queue is a pool. The steps of a queue itself have no address. The step of a publish has the
-    publish's id and topic in `message_id`, and the intent of a move has the copy's address there. A record of missing
-    messages becomes a step of each."""
+    publish's id and topic in `message_id`, and the intent of a move has the copy's address there. The two events of
+    a discard have each other's. A record of missing messages becomes a step of each."""
     renamed = {
         "event": f"if({event_in(EventName.MOVED)}, '{ARRIVED}', '{SOURCE_GONE}')",
         **dict.fromkeys(("intent", "outcome"), "''"),
@@ -138,7 +140,7 @@ def select_steps(events: DataFrame) -> DataFrame:
     arrivals = moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in Step._fields])
     own = {
         "message_id": f"""CASE WHEN {event_in(EventName.PUBLISHED)} THEN publish_id || ' to ' || topic
-            WHEN intent = '{Write.MOVE}' THEN to_address ELSE message_id END""",
+            WHEN intent = '{Write.MOVE}' THEN to_address WHEN other_copy != '' THEN other_copy ELSE message_id END""",
     }
     others = events.where("uid != 0 AND missing = '' AND census = ''")
     steps = others.selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])

@@ -158,7 +158,7 @@ def _select_sends(events: DataFrame, alive: DataFrame) -> DataFrame:
 
 def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
     """Selects each sent message with its later events. No send of a FIFO group is earlier than its predecessor,
-    whatever the clocks of the nodes that logged them."""
+    whatever the clocks of the nodes that logged them. A discarded copy is left out."""
     later = event_in(EventName.HIDDEN, EventName.DELETED, EventName.MOVED)
     attempt = f"coalesce(nullif(receive_number, 0), {1 << 62}) AS attempt"
     order = f"{TIME_MS} AS logged_ms, {attempt}, NOT {IS_RECEIVE} AS is_later, number"
@@ -170,10 +170,12 @@ def _select_messages(events: DataFrame, sends: DataFrame, publishes: DataFrame) 
         f"collect_list(if({event_in(EventName.GIVEN_BACK)}, receive_number, NULL)) AS released",
         "max(nullif(to_queue, '')) AS to_queue",
     ).withColumn("steps", F.expr("filter(steps, s -> NOT array_contains(released, s.receive_number))"))
+    discarded = events.where(f"{event_in(EventName.DELETED)} AND other_copy != ''").select("address")
     copies = aggregate(publishes, ["address"], "min(publish_id) AS publish_id")
     sent = (
         sends.where(event_in(EventName.SENT))
         .drop("to_queue", "publish_id")
+        .join(discarded, "address", "left_anti")
         .join(histories, "address", "left")
         .join(copies, "address", "left")
     )
@@ -230,7 +232,9 @@ def _select_entries(messages: DataFrame, publishes: DataFrame, part: Selection) 
 
 def _add_repeats(firsts: DataFrame, sends: DataFrame, publishes: DataFrame) -> DataFrame:
     repeats = union_all(
-        sends.where(event_in(EventName.DEDUPLICATED)).selectExpr("address AS id", "at_ms", "batch"),
+        sends.where(f"{event_in(EventName.DEDUPLICATED)} AND NOT is_replay").selectExpr(
+            "address AS id", "at_ms", "batch"
+        ),
         publishes.where(f"outcome = '{DUPLICATE}'").selectExpr("publish_id AS id", "at_ms", "message_id AS batch"),
     )
     rows = firsts.join(

@@ -27,7 +27,7 @@ from spark_jobs.checks.queues import QueueFacts, gather_facts, merge_queue_steps
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.staging import aggregate, collect_all, union_all
-from spark_jobs.journal.tables import COUNTED, MISSING, QUEUE, STEPS, sent_at_ms
+from spark_jobs.journal.tables import COUNTED, MISSING, OTHER_COPY, QUEUE, STEPS, sent_at_ms
 
 MESSAGES_A_FILE = 10_000
 """About how many messages a file holds. A smaller backlog is not parked."""
@@ -45,7 +45,7 @@ _CENSUS = "read_ms long, start string, end string, minutes array<array<string>>"
 
 def can_park(settled_ms: int) -> str:
     """Returns the SQL condition that a message only counts as acknowledged and waiting until its next event."""
-    is_quiet = f"last_ms <= {settled_ms} AND NOT array_contains(steps.event, '{MISSING}')"
+    is_quiet = f"last_ms <= {settled_ms} AND NOT arrays_overlap(steps.event, array('{MISSING}', '{OTHER_COPY}'))"
     return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND {is_quiet}"
 
 

@@ -2,7 +2,7 @@
 seemed final, so that a batch judges them again. A step is one event from the journal, and a settled time is one that
 was already judged. Each cause on the left reopens the messages on the right:
 
-    a step of a closed message          that message: a late file, a second delete, a resurrection
+    a step of a closed message          that message: a late file, a second delete, a resurrection, a retry
     a gap or fault of a settled time    the messages with a finding that it may change
     a late file                         the FIFO messages of its time too, since each may have overtaken another;
                                         and those purged or expired since, which its censuses may show lost
@@ -18,11 +18,15 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame
 
 from cqs.ids import first_at, text_of
+from cqs.invocation import WINDOW_MS
 from spark_jobs.checks.accounts import IS_NOTABLE, select_findings, with_times
+from spark_jobs.checks.evidence import WRITE_MS_MAX
 from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import FINDINGS
 from spark_jobs.checks.messages import add_steps
+from spark_jobs.checks.retries import pair_copies
 from spark_jobs.common.staging import aggregate, materialize, to_spark, union_all
+from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 from spark_jobs.journal.tables import DEFAULTS, EVENTS, MISSING, select_steps, sent_at_ms
 from spark_jobs.stream.checkpoint import StateMetadata
 from spark_jobs.stream.tables import TableChanges, name_partition
@@ -61,6 +65,22 @@ def read_censuses(tables: TableChanges, from_ms: int, until_ms: int) -> DataFram
     """Reads the censuses of that time again from the table `events`, as steps, for the messages of a late file."""
     events = tables.read("events", to_spark(EVENTS), tables.list_partitions("events", from_ms, until_ms))
     return select_steps(events.where(f"census != '' AND at_ms BETWEEN {from_ms} AND {until_ms}").fillna(DEFAULTS))
+
+
+def pair_new_copies(
+    tables: TableChanges, events: DataFrame, new: Sequence[FileSummary], earlier: Sequence[FileSummary], skew_ms: int
+) -> DataFrame | None:
+    """Returns the steps that link the sends among the `events` of the `new` files to their other attempts, which may be
+    in the table `events` by now. It returns None, and costs no job, unless a retry was stored at about that time."""
+    active = [one for one in new if one.active_ms]
+    first_ms = min((one.first_ms for one in active), default=NEVER_MS)
+    if not any(one.retried_ms and first_ms <= one.retried_ms + WRITE_MS_MAX + skew_ms for one in (*new, *earlier)):
+        return None
+    from_ms = max(0, first_ms - WINDOW_MS - skew_ms)
+    old = tables.read("events", to_spark(EVENTS), tables.list_partitions("events", from_ms))
+    old = old.where(f"invocation != 0 AND at_ms BETWEEN {from_ms} AND {max(one.last_ms for one in active) + WINDOW_MS}")
+    both = union_all(old.selectExpr("*", "false AS is_new"), events.selectExpr("*", "true AS is_new"))
+    return pair_copies(both.fillna(DEFAULTS), f"{tables.output}/stage")
 
 
 def select_unknown(steps: DataFrame, then: StateMetadata) -> DataFrame:

@@ -22,7 +22,7 @@ from spark_jobs.common import files
 from spark_jobs.common.errors import JobError, NoJournal, UnknownVersion
 from spark_jobs.common.failures import SPARK_FAILURES
 from spark_jobs.common.session import fit_session
-from spark_jobs.common.staging import name_hour, write_parquet
+from spark_jobs.common.staging import name_hour, union_all, write_parquet
 from spark_jobs.journal import coverage
 from spark_jobs.journal.archive import INCOMING, connect, describe_unreadable
 from spark_jobs.journal.compaction import Compacted, compact, summarize_files
@@ -34,6 +34,7 @@ from spark_jobs.stream import backlog
 from spark_jobs.stream.batch import Batch
 from spark_jobs.stream.checkpoint import VERSION, StateMetadata, list_batches
 from spark_jobs.stream.compaction import compact_hours
+from spark_jobs.stream.corrections import pair_new_copies
 from spark_jobs.stream.figures import publish
 from spark_jobs.stream.migration import open_state
 from spark_jobs.stream.source import Listing, list_archive, list_directories
@@ -146,7 +147,10 @@ class Stream:
             write_parquet(read.bad, f"{tables.new}/bad_lines/batch={here.number}")
         new, clock_ms = select_unread(then.files, read.summaries), _read_clock_ms()
         late = [(one.first_ms, one.active_ms) for one in new if one.active_ms and one.first_ms <= then.settled_ms]
-        steps = _clamp_times(select_steps(read.events.fillna(DEFAULTS)), clock_ms, delays.limit_ms(clock_ms))
+        steps = select_steps(read.events.fillna(DEFAULTS))
+        if pairs := pair_new_copies(tables, read.events, new, then.files, delays.skew_ms):
+            steps = union_all(steps, pairs)
+        steps = _clamp_times(steps, clock_ms, delays.limit_ms(clock_ms))
         batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables)
         now = batch.run(
             steps, late, lambda old: fit_session(self._spark, self._job, old + sum(one.lines for one in new))

@@ -99,3 +99,14 @@ async def test_numbers_have_the_names_that_jmx_exporter_gives_them() -> None:
     assert told["cqs_Node_CallStats_ListQueues"] == 1
     assert told["cqs_Node_CacheHitRatio"] == 1
     assert lower['cqs_queue_messagesinqueue{name="orders"}'] == 1
+
+
+async def test_recognized_retries_are_counted_from_zero_in_both_views() -> None:
+    async with measured() as node:
+        node.bench.engine.listener.send_replayed(node.world.standard, [1, 2])
+        node.bench.engine.listener.discarded(node.world.standard, [(3, 4)])
+
+        counts, page = (await node.beans())["cqs:type=Node"]["RecognizedRetries"], await node.scrape()
+
+    assert counts == {"SendMessage": 3, "ReceiveMessage": 0, "Publish": 0}
+    assert {action: page[f'cqs_retries_recognized_total{{action="{action}"}}'] for action in counts} == counts
