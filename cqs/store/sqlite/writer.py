@@ -152,8 +152,10 @@ class Writer:
 
     def _attempt_alone(self, job: Job) -> Result | Exception:
         """Commits one job by itself. SQLite can't delete a row whose chain of pages is broken. The other messages of
-        that job are deleted."""
+        that job are deleted. If the recent sends are damaged, messages are stored without them."""
         (result,) = self._attempt([job])
+        if isinstance(result, Damaged) and isinstance(job, Append) and job.sends is not None:
+            (result,) = self._attempt([Append(job.parts)])
         if isinstance(result, Damaged) and isinstance(job, Delete) and (half := len(job.addresses) // 2):
             self._attempt_alone(Delete(job.addresses[:half]))
             self._attempt_alone(Delete(job.addresses[half:]))

@@ -5,7 +5,9 @@ import sqlite3
 import pytest
 
 from cqs.errors import OutcomeUnknown
+from cqs.store.sqlite.schema import PAGE_BYTES
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome
+from tests.contract.sqlite.test_damage import zero
 from tests.contract.store.retries_suite import DurableRetryContract, attempt, serve
 
 
@@ -32,3 +34,19 @@ async def test_the_writer_process_stores_the_keys(tmp_path, clock):
     await home.close()
 
     assert home.ask("SELECT length(records) FROM sends") == [(44,)]
+
+
+async def test_a_damaged_page_of_the_recent_sends_stops_no_send(home, clock):
+    bench = await serve(await home.open(), clock)
+    queue = await bench.create("q")
+    await attempt(bench, queue, 1)
+    await bench.store.close()
+    ((page,),) = home.ask("SELECT rootpage FROM sqlite_master WHERE name = 'sends'")
+    zero(home.file, (page - 1) * PAGE_BYTES)
+
+    bench = await serve(await home.open(), clock, seed=2)
+    try:
+        assert await attempt(bench, queue, 1, "b") == await attempt(bench, queue, 2, "b")
+        assert sorted(await bench.drain(queue)) == ["a", "b"]
+    finally:
+        await home.close()
