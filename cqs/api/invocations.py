@@ -29,6 +29,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _get_options = attrgetter(
     "delay_seconds", "message_attributes", "message_system_attributes", "message_deduplication_id", "message_group_id"
 )
+_UUID_LENGTH = 36
 _INDEXES = [bytes([index]) for index in range(256)]
 
 
@@ -42,6 +43,28 @@ def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation 
     target = head.get(b"x-amz-target")
     digest.update(_encode((call_id, caller.account, caller.user_id, target, request.target, request.body)))
     return Invocation(digest.digest(), parse_attempt(head.get(ATTEMPTS, b"")))
+
+
+def identify_receives(
+    request: Request, heads: Sequence[Head], caller: Caller, attempt: int = 1
+) -> tuple[Invocation | None, ...]:
+    """Returns the identity of each of a caller's equal receives, or () if none has an id. Their keys are only cached,
+    so they may be longer than others: one digest of what the calls share is followed by each call's id."""
+    shared = b""
+    found: list[Invocation | None] = []
+    for head in heads:
+        if call_id := head.get(ID):
+            shared = shared or _digest((caller.account, caller.user_id, request.target, request.body))
+            found.append(Invocation(shared + (call_id if len(call_id) <= _UUID_LENGTH else _digest(call_id)), attempt))
+        else:
+            found.append(None)
+    return tuple(found) if shared else ()
+
+
+def _digest(value: object) -> bytes:
+    digest = new_md5()
+    digest.update(_encode(value))
+    return digest.digest()
 
 
 def identify_messages(

@@ -44,7 +44,7 @@ from cqs.api.context import get_queue
 from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.invocations import ATTEMPTS, identify_messages, parse_attempt, read_invocation
+from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, parse_attempt
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.codec import REQUEST_ID
@@ -421,11 +421,11 @@ class Pipeline:
         try:
             on_empty = park if may_park else None
             if engine.tuning.is_retry_dedup_on:
-                invocations = tuple([read_invocation(call.request, call.head, call.caller) for call in group.calls])
-                if any(invocations):
+                heads = [call.head for call in group.calls]
+                if invocations := identify_receives(group.calls[0].request, heads, group.caller):
                     options = msgspec.structs.replace(options, invocations=invocations)
             shares = await receive.receive_for_all(engine, queue, options, len(group.calls), on_empty=on_empty)
-            if shares and max(shares) >= len(shares):
+            if 0 < len(shares) < len(group.calls):
                 _move_to_front(group, shares)
             found = iter(messages.to_messages(given, list(chain.from_iterable(shares.values()))))
             for own in shares.values():

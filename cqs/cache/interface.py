@@ -361,6 +361,10 @@ class QueueCache(Protocol):
         A FIFO shard with delayed messages first reveals what is due, or one that was put after its delay would
         overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken."""
 
+    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
+        """Forgets what these calls of one take have got, since they deliver none of it. Their next take would otherwise
+        look like that of another call with the same key. Changes no lease."""
+
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         """Finds those of a queue's shards on which this take would do or report something, or that can't be reached.
         They are returned in their order, with True for one that would replay the request. On the others, the take would

@@ -29,6 +29,7 @@ from cqs.cache.router import Router
 from cqs.cache.server import CacheServer
 from cqs.cache.wakeups import ShardWaiters
 from cqs.errors import CacheUnavailable
+from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
@@ -72,6 +73,10 @@ class RoutedCache:
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         server, shard, _ = self._route(shard)
         return await server.cache.take(shard, request)
+
+    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
+        server, shard, _ = self._route(shard)
+        await server.cache.forget_takes(shard, invocations)
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         async def list_empty(server: CacheServer, placed: dict[Shard, Shard]) -> list[Shard]:

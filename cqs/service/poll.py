@@ -193,14 +193,15 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
         taken = await read_path.take(queue, take, request.is_cache_only)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
-        turns, found = None, taken.received
+        turns = None
         if request.turns > 1 and take.visibility_ms:
             taken, turns = await _take_turns(engine, queue, take, taken, request)
+        found, received = taken.received, []
         superseded: Collection[int] = ()
         if taken.superseded:
             turns = turns or _assign_turns(take, found)
             superseded = {turns[address] for address in taken.superseded if address in turns}
-            taken = await _give_back_superseded(engine, queue, taken)
+            taken = await read_path.give_back_superseded(queue, taken)
         if taken.dead:
             may_have_more = await redrive.dead_letter(engine, queue, taken.dead)
             taken = await redrive.stop_at_damage(engine, queue, taken, request.attempt_id)
@@ -211,11 +212,12 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             received = await (
                 _await_with_shrunk_permit(request, taken.received, leasing) if queue.settings.is_fifo else leasing
             )
-            if received:
-                polled = _deliver(engine, queue, request, received, started_ns, is_from_store=False)
-                if turns is None and take.invocations and len(received) < len(found):
-                    turns = _assign_turns(take, found)
-                return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
+        if len(received) < len(found) and take.invocations:
+            turns = turns or _assign_turns(take, found)
+            await _forget_undelivered(engine, queue, request, turns, received)
+        if received:
+            polled = _deliver(engine, queue, request, received, started_ns, is_from_store=False)
+            return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
         if superseded:
             return Polled([], turns=turns, superseded=superseded)
         if not (taken.received or may_have_more or await read_path.wait_for_more(queue, taken)):
@@ -230,12 +232,13 @@ def _assign_turns(take: TakeRequest, received: Sequence[Received]) -> dict[int, 
     return {one.address: index // each for index, one in enumerate(received)}
 
 
-async def _give_back_superseded(engine: Engine, queue: Queue, taken: Taken) -> Taken:
-    """Makes the messages ready again that were taken for nobody, and returns the take without them."""
-    if unwanted := [one for one in taken.received if one.address in taken.superseded]:
-        await engine.coherence.releases.give_back(queue, unwanted)
-    wanted = [one for one in taken.received if one.address not in taken.superseded]
-    return msgspec.structs.replace(taken, received=wanted)
+async def _forget_undelivered(
+    engine: Engine, queue: Queue, request: ReceiveRequest, turns: Mapping[int, int], received: Sequence[Received]
+) -> None:
+    """Makes the cache forget the takes of the receives that are left without a message."""
+    unserved = set(turns.values()) - {turns[one.address] for one in received}
+    if invocations := [one for turn, one in enumerate(request.invocations) if one and turn in unserved]:
+        await engine.coherence.read_path.forget_takes(queue, invocations)
 
 
 async def _take_turns(

@@ -169,16 +169,27 @@ async def test_a_deep_queue_replays_every_receive():
         assert await consumer.finish(consumer.receive(2, body)) == body
 
 
-async def test_a_message_that_is_gone_does_not_shift_the_shares_of_a_take():
+async def test_a_retry_needs_the_same_id_and_parameters():
+    consumer, long = await open_alone(), "x" * 100
+    await consumer.send("a")
+    await answered(consumer.receive(1, long))
+
+    assert (await answered(consumer.receive(2, long + "y"))).bodies == []
+    assert (await answered(consumer.receive(2, long, VisibilityTimeout=9))).bodies == []
+    assert await consumer.finish(consumer.receive(2, long)) == "a"
+
+
+@pytest.mark.parametrize("shares", [{"x": ["b"]}, {"x": ["c"], "y": ["b"]}])
+async def test_a_receive_that_met_a_deleted_message_is_replayed_with_what_it_delivered(shares):
     consumer = await open_alone()
-    await consumer.send("a", "b")
+    await consumer.send("a", "b", "c")
     address = (await consumer.a.stored(consumer.queue))[0].address
     (await consumer.a.cache.lookup(shard_of(consumer.queue), [address]))[0].message = None
     await consumer.a.store.delete(consumer.queue, [address])
 
     for number in (1, 2):
-        calls = [consumer.receive(number, call) for call in "xy"]
-        assert [(await answered(one)).bodies for one in calls] == [[], ["b"]]
+        calls = [consumer.receive(number, call) for call in shares]
+        assert [(await answered(one)).bodies for one in calls] == list(shares.values())
 
 
 @pytest.mark.parametrize("name", KINDS)

@@ -18,7 +18,7 @@ from cqs.api.actions.message_attributes import (
     to_wire,
 )
 from cqs.api.context import Context
-from cqs.api.invocations import identify_messages
+from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, parse_attempt
 from cqs.api.request import HELD, read_held_ms
 from cqs.errors import Overloaded, StoreBehind
 from cqs.identity import Caller
@@ -96,8 +96,10 @@ async def receive_message(
     options = parse_receive(request, queue, context.caller, context.permit, is_pop)
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
-    if invocation := context.read_invocation():
-        options = msgspec.structs.replace(options, invocations=(invocation,))
+    if context.engine.tuning.is_retry_dedup_on:
+        attempt = parse_attempt(context.head.get(ATTEMPTS, b""))
+        invocations = identify_receives(context.request, [context.head], context.caller, attempt)
+        options = msgspec.structs.replace(options, invocations=invocations)
     wait_ms, began_ns = receive.get_wait_ms(queue, options), perf_counter_ns()
     if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
         left_ms = wait_ms - read_held_ms(context.head) - context.request.waited_ms

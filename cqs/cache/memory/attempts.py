@@ -11,6 +11,9 @@ The retry gets new receive numbers, so nothing that an earlier attempt does late
 An attempt that takes messages after its retry has come is superseded, since nobody waits for its answer. A program may
 send one id with all its calls, so a retry supersedes only one take for each attempt before it, and two takes with one
 attempt number end all replays of their key.
+
+Retries are rare, and most messages are soon deleted. So a take is first only appended to a log. It is indexed by key
+when a retry asks for it, or when it leaves the log and one of its messages still exists.
 """
 
 from __future__ import annotations
@@ -25,8 +28,9 @@ from cqs.cache.memory.ledger import Ledger
 from cqs.invocation import ATTEMPT_MAX, WINDOW_MS, Invocation
 
 CALLS_MAX = 32_768
-"""The most calls that a trim leaves, of all shards. Each needs less than a kilobyte."""
-TRIM_EVERY = 1_024
+"""The most calls in the index, of all shards. Each needs about a kilobyte at most."""
+LOGGED_MAX = 512
+"""At so many takes, the older half leaves the log."""
 
 
 class _Call(msgspec.Struct, gc=False):
@@ -44,25 +48,35 @@ class _Call(msgspec.Struct, gc=False):
     """How many takes of earlier attempts may still be superseded."""
 
 
+class _Take(msgspec.Struct, gc=False):
+    """Describes one take, which several calls may share."""
+
+    request: TakeRequest
+    addresses: list[int]
+    last_number: int
+    taken_ms: int
+    ledger: Ledger
+
+
 class Attempts:
     """Keeps the recent receives of all shards by their invocation's key. The oldest are dropped first."""
 
-    __slots__ = ("_calls", "_new")
+    __slots__ = ("_calls", "_log")
 
     def __init__(self) -> None:
         self._calls: OrderedDict[bytes, _Call] = OrderedDict()
-        self._new: list[tuple[bytes, _Call, Ledger | None]] = []
+        self._log: list[_Take] = []
 
     def __len__(self) -> int:
-        return len(self._calls)
+        return len(self._calls) + len(self._log)
 
     def announce(self, retry: Invocation, now_ms: int) -> None:
         """Records that a retry has come. Idempotent."""
-        call = self._calls.get(retry.key) or self._add(retry.key, _Call(now_ms), None)
-        if retry.attempt > call.newest:
+        if retry.key not in self._calls or retry.attempt > self._calls[retry.key].newest:
+            self._index_key(retry.key)
+            call = self._touch(retry.key, now_ms)
             call.outstanding += retry.attempt - call.newest
-            call.newest, call.seen_ms = retry.attempt, now_ms
-            self._calls.move_to_end(retry.key)
+            call.newest = retry.attempt
 
     def find_held(self, retry: Invocation, ledger: Ledger, now_ms: int) -> list[Entry]:
         """Returns the shard's messages that an earlier attempt still holds unchanged. On a FIFO shard they end before
@@ -80,40 +94,59 @@ class Attempts:
 
     def keep(self, request: TakeRequest, received: Sequence[Received], ledger: Ledger, now_ms: int) -> list[int]:
         """Records each call's share of a take, and returns the addresses that superseded attempts have taken."""
-        each, last = request.count_max // len(request.invocations), received[-1]
-        addresses, superseded, start = [one.address for one in received], [], 0
+        take = _Take(request, [one.address for one in received], received[-1].receive_number, now_ms, ledger)
         for invocation in request.invocations:
-            own, start = addresses[start : start + each], start + each
-            if invocation is None or not own:
+            if invocation is not None and invocation.key in self._calls:
+                return self._index(take)
+        self._log.append(take)
+        if len(self._log) >= LOGGED_MAX:
+            self._trim(now_ms)
+        return []
+
+    def forget_take(self, invocation: Invocation) -> None:
+        """Forgets what this attempt has taken, unless another has taken since."""
+        self._index_key(invocation.key)
+        call = self._calls.get(invocation.key)
+        if call is not None and call.holder == invocation.attempt:
+            call.holder, call.addresses = 0, ()
+
+    def _index_key(self, key: bytes) -> None:
+        first, log, self._log = Invocation(key), self._log, []
+        for take in log:
+            if first in take.request.invocations:
+                self._index(take)
+            else:
+                self._log.append(take)
+
+    def _index(self, take: _Take) -> list[int]:
+        """Records a take under the keys of its calls. Returns as `keep`."""
+        request, superseded = take.request, []
+        each = request.count_max // len(request.invocations)
+        for invocation, start in zip(request.invocations, range(0, len(take.addresses), each), strict=False):
+            if invocation is None:
                 continue
-            call, attempt = self._calls.get(invocation.key), invocation.attempt
-            if call is None:
-                self._add(
-                    invocation.key, _Call(now_ms, attempt, own, last.receive_number, last.hidden_until_ms), ledger
-                )
-            elif attempt < call.newest and call.outstanding:
+            call, own = self._touch(invocation.key, take.taken_ms), take.addresses[start : start + each]
+            if invocation.attempt < call.newest and call.outstanding:
                 call.outstanding -= 1
                 superseded += own
             else:
-                call.holder = attempt if call.holder < attempt == call.newest else ATTEMPT_MAX
-                call.addresses, call.last_number, call.hidden_until_ms = own, last.receive_number, last.hidden_until_ms
-                call.seen_ms = now_ms
-                self._calls.move_to_end(invocation.key)
+                call.holder = call.newest if call.holder < invocation.attempt == call.newest else ATTEMPT_MAX
+                call.addresses, call.last_number = own, take.last_number
+                call.hidden_until_ms = take.taken_ms + request.visibility_ms
         return superseded
 
-    def _add(self, key: bytes, call: _Call, ledger: Ledger | None) -> _Call:
-        if len(self._new) >= TRIM_EVERY:
-            self._trim(call.seen_ms)
-        self._calls[key] = call
-        self._new.append((key, call, ledger))
+    def _touch(self, key: bytes, seen_ms: int) -> _Call:
+        """Returns the call with this key, which may be new, and makes it the last to be dropped."""
+        call = self._calls[key] = self._calls.pop(key, _Call(seen_ms))
+        call.seen_ms = seen_ms
+        if len(self._calls) > CALLS_MAX:
+            self._calls.popitem(last=False)
         return call
 
     def _trim(self, now_ms: int) -> None:
-        """Drops the new calls whose messages are deleted already, as most are, and then the oldest."""
-        calls = self._calls
-        for key, call, ledger in self._new:
-            if ledger and call.holder == call.newest == 1 and ledger.entries.keys().isdisjoint(call.addresses):
-                del calls[key]
-        self._new.clear()
-        while len(calls) > CALLS_MAX or (calls and next(iter(calls.values())).seen_ms + WINDOW_MS < now_ms):
-            calls.popitem(last=False)
+        older, self._log = self._log[: LOGGED_MAX // 2], self._log[LOGGED_MAX // 2 :]
+        for take in older:
+            if not take.ledger.entries.keys().isdisjoint(take.addresses):
+                self._index(take)
+        while self._calls and next(iter(self._calls.values())).seen_ms + WINDOW_MS < now_ms:
+            self._calls.popitem(last=False)

@@ -45,6 +45,7 @@ from cqs.cache.memory.vesting import VestingIndex
 from cqs.cache.overflow import Overflow
 from cqs.cache.sends import BUDGET_BYTES_MIN, KEY_BYTES, SentEntry
 from cqs.clock import Clock
+from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
 from cqs.receipt import first_receive_number
 from cqs.sharding.shard import Shard
@@ -135,6 +136,10 @@ class MemoryCache:
             taken = held.take(request, now_ms)
         is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
         return replace(taken, is_low=True) if is_low else taken
+
+    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
+        for invocation in invocations:
+            self._attempts.forget_take(invocation)
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         found, now_ms = {}, self._clock.now_ms()

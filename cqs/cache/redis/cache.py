@@ -75,6 +75,7 @@ _EPOCH_BITS = 53
 T = TypeVar("T")
 _Calls = tuple[Invocation | None, ...]
 
+_FORGET_TAKES = load("forget_takes")
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
@@ -249,6 +250,9 @@ class RedisCache:
 
     def _give_back_later(self, shard: Shard, tickets: Sequence[Ticket]) -> None:
         self._retries.add(partial(self._run_late, _GIVE_BACK, shard, *codec.encode_tickets(tickets)))
+
+    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
+        await self._run(_FORGET_TAKES, shard, *self._encode_calls(tuple(invocations), 0))
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version

@@ -43,6 +43,7 @@ from cqs.cache.interface import (
 from cqs.cache.overflow import Overflow
 from cqs.cluster.homes import Homes
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 
@@ -95,6 +96,10 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.take(shard, request)
         return Taken(received=[], residency=Residency.ABSENT)
+
+    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
+        if await self._is_here(shard):
+            await self._cache.forget_takes(shard, invocations)
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         here = dict.fromkeys([shard for shard in shards if await self._is_here(shard)])

@@ -39,6 +39,7 @@ from cqs.coherence.releases import Releases
 from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.event_listener import EventListener
+from cqs.invocation import Invocation
 from cqs.metrics.node import NodeMetrics
 from cqs.pool import Pool
 from cqs.queue import Queue
@@ -118,6 +119,18 @@ class ReadPath:
         return await self.without_cache.take(
             queue, request, retake, is_usable=is_usable, is_cache_only=is_cache_only, may_give_up=may_give_up
         )
+
+    async def give_back_superseded(self, queue: Queue, taken: Taken) -> Taken:
+        """Makes the messages ready again that were taken for nobody, and returns the take without them."""
+        if unwanted := [one for one in taken.received if one.address in taken.superseded]:
+            await self.releases.give_back(queue, unwanted)
+        wanted = [one for one in taken.received if one.address not in taken.superseded]
+        return msgspec.structs.replace(taken, received=wanted)
+
+    async def forget_takes(self, queue: Queue, invocations: list[Invocation]) -> None:
+        """Tells the cache that these calls deliver nothing of their take, and may take again. Never raises."""
+        with contextlib.suppress(CacheUnavailable):
+            await self.cache.forget_takes(shard_of(queue), invocations)
 
     def check_serving(self) -> None:
         """Checks after a take that this node may still deliver. Raises ServiceUnavailable while a node with another

@@ -10,7 +10,7 @@ from tests.contract.cache.bench import VISIBILITY_MS, of, tickets
 
 
 def attempt(number, call=0):
-    return (Invocation(call.to_bytes(16), number),)
+    return (Invocation(call.to_bytes(52), number),)
 
 
 class AttemptRules:
@@ -77,6 +77,17 @@ class AttemptRules:
 
         assert (await absent.take(2, invocations=attempt(1, 7) + attempt(1))).superseded == (2,)
         assert (await absent.take(invocations=attempt(1))).superseded == ()
+
+    @pytest.mark.parametrize("number", [1, 2])
+    async def test_an_attempt_may_take_again_once_its_take_is_forgotten(self, bench, number):
+        await bench.put(1, 2, 3)
+        await bench.take(1, invocations=attempt(number))
+        await bench.cache.forget_takes(bench.shard, attempt(number))
+        await bench.take(1, invocations=attempt(number))
+
+        for retry in (3, 4):
+            assert of(await bench.take(1, invocations=attempt(retry))) == [2]
+            await bench.cache.forget_takes(bench.shard, attempt(number))
 
     async def test_a_receive_is_remembered_for_the_whole_window(self, bench):
         await bench.put(1, 2, 3)

@@ -15,8 +15,8 @@ local function read_call(key)
 end
 
 local function write_call(key, kept, begun, bytes, bytes_max)
-  local WINDOW_MS, FIELD_BYTES = 300000, 112
-  local size = FIELD_BYTES + #kept
+  local WINDOW_MS, FIELD_BYTES = 300000, 96
+  local size = FIELD_BYTES + #key + #kept
   if begun and now - begun < WINDOW_MS and 2 * (bytes + size) <= tonumber(bytes_max) then
     return call('HSET', RECEIVES, key, kept, 'bytes', string.format('%d', bytes + size))
   end

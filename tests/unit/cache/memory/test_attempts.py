@@ -15,7 +15,7 @@ from tests.contract.cache.bench import CacheBench, of
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_only_unfinished_receives_push_out_the_oldest(monkeypatch, is_deleted):
     monkeypatch.setattr(attempts, "CALLS_MAX", 20)
-    monkeypatch.setattr(attempts, "TRIM_EVERY", 5)
+    monkeypatch.setattr(attempts, "LOGGED_MAX", 5)
     clock = ManualClock()
     bench = CacheBench(MemoryCache(clock, random.Random(1), 0), Shard(1), clock.now_ms, None)
     await bench.open(*map(bench.entry, range(1, 101)))
