@@ -21,6 +21,7 @@ When a client disconnects, its send still completes. A send cancelled by a stopp
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
+from contextlib import suppress
 from functools import lru_cache, partial
 from time import perf_counter_ns
 
@@ -175,11 +176,17 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
 
 
 async def find_origin(engine: Engine, queue: Queue, invocation: Invocation) -> int:
-    """Returns the `Sent.origin` that a retry with this invocation would get now. Stores nothing."""
+    """Returns the `Sent.origin` that a retry with this invocation would get now. Stores nothing. Raises
+    ServiceUnavailable if the queue has just been purged."""
     if attempts := engine.coherence.write_path.attempts:
         await attempts.recent.catch_up()
         stored = attempts.recent.find(queue, invocation)
         return stored.origin if stored else 0
+    if engine.coherence.repeats.is_on:
+        with suppress(QueueDoesNotExist):
+            messages = _build_messages(queue.settings, [MessageInput("", invocation=invocation)], [0], "", 0)
+            for copy in (await engine.coherence.repeats.find_stored(queue, messages)).values():
+                return copy.origin
     return 0
 
 

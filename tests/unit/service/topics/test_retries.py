@@ -18,7 +18,7 @@ from tests.unit.service.topics.publishing import create_topic, listen, publish, 
 FIRST, SECOND, THIRD = (Invocation(bytes(range(16)), attempt) for attempt in (1, 2, 3))
 
 
-@pytest.fixture(params=["joint sends", "separate sends"])
+@pytest.fixture(params=["joint sends", "separate sends", "two nodes"])
 async def nodes(request):
     """The nodes of the first attempt and of the retries."""
     if request.param == "two nodes":
