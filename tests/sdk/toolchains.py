@@ -7,8 +7,9 @@ pip         tests/sdk/clients/emulator                  build/lambda-emulator
 mvn         tests/sdk/clients/ruler/pom.xml             build/ruler
 npm, pip    tests/sdk/clients/templates                 build/template-tools
 mvn         examples/java/pom.xml                       build/java-sdk
+            tests/sdk/clients/lost_answers/pom.xml      build/java-classes
 go          examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
-            tests/sdk/clients/gocloud/go.mod, go.sum
+            tests/sdk/clients/*/go.mod, go.sum
 micromamba  tests/sdk/clients/opentofu/packages.txt     build/opentofu
             tests/unit/deploy/actionlint.txt            build/actionlint
             tests/unit/deploy/helm_tools/packages.txt   build/helm
@@ -198,9 +199,10 @@ def _fetch_jars(project: Path, folder: Path) -> str:
 
 @cache
 def java_classes(sources: Path) -> str:
-    """Compiles the `.java` files of a folder and returns their class path."""
+    """Compiles the `.java` files of a folder with its own pom.xml, else that of examples/java, and returns their class
+    path."""
     folder = BUILD / "java-classes" / "-".join(sources.relative_to(ROOT).parts)
-    class_path = java_class_path()
+    class_path = _fetch_jars(sources, folder) if (sources / "pom.xml").exists() else java_class_path()
     run(["javac", "-d", str(folder), "-cp", class_path, *map(str, sources.glob("*.java"))], folder)
     return f"{class_path}:{folder}"
 
