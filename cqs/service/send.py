@@ -182,10 +182,10 @@ async def find_origin(engine: Engine, queue: Queue, invocation: Invocation) -> i
         await attempts.recent.catch_up()
         stored = attempts.recent.find(queue, invocation)
         return stored.origin if stored else 0
-    if engine.coherence.repeats.is_on:
+    if engine.coherence.write_path.repeats.is_on:
         with suppress(QueueDoesNotExist):
             messages = _build_messages(queue.settings, [MessageInput("", invocation=invocation)], [0], "", 0)
-            for copy in (await engine.coherence.repeats.find_stored(queue, messages)).values():
+            for copy in (await engine.coherence.write_path.repeats.find_stored(queue, messages)).values():
                 return copy.origin
     return 0
 
