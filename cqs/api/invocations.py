@@ -12,7 +12,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from functools import lru_cache
-from operator import attrgetter
 
 import msgspec
 
@@ -26,9 +25,6 @@ from cqs.shapes.messages import SendMessageRequest
 ID, ATTEMPTS = b"amz-sdk-invocation-id", b"amz-sdk-request"
 _find_attempt = re.compile(rb"(?:^|;) *attempt=([0-9]{1,9}) *(?:;|$)").search
 _encode = msgspec.msgpack.Encoder().encode
-_get_options = attrgetter(
-    "delay_seconds", "message_attributes", "message_system_attributes", "message_deduplication_id", "message_group_id"
-)
 _UUID_LENGTH = 36
 _INDEXES = [bytes([index]) for index in range(256)]
 
@@ -78,7 +74,14 @@ def identify_messages(
     digest, contents = new_md5(), []
     try:
         for entry in entries:
-            contents.append((raw_of_body(entry.message_body), _get_options(entry)))
+            options = (
+                entry.delay_seconds,
+                entry.message_attributes,
+                entry.message_system_attributes,
+                entry.message_deduplication_id,
+                entry.message_group_id,
+            )
+            contents.append((raw_of_body(entry.message_body), options))
         digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
     except UnicodeEncodeError:
         return None

@@ -6,8 +6,8 @@ position is the number of bytes that the log had taken with it, so the newest BY
     record    key (16) │ queue uid and generation (8) │ shard (2) │ attempt (1) │ n (1) │ address (16) │ origin (n)
 
 In memory the records stay packed, at a quarter of the size of a dictionary. The log is cut into segments, which are
-dropped whole, and each segment into buckets by the key's first byte. The rows of earlier runs, and of appends with an
-unknown outcome, are read once, when the next retry arrives.
+dropped whole. All other work is left to the next retry, and done once: it sorts new records into buckets by the key's
+first byte, and reads the rows of earlier runs and of appends with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from cqs.store.interface import SendRow
 BYTES_MAX = 64 << 20
 SEGMENT_BYTES = 2 << 20
 PAGE_BYTES = 128 << 10
-"""How much of the log one read returns."""
+"""How much of the log is read or sorted in one step."""
 MATCHES_MAX = 16
 """A key with more records than this is not that of one call."""
 REREAD_S = 1.0
@@ -61,6 +61,17 @@ class StoredSend(NamedTuple):
 class _Segment:
     written_ms: int = 0
     buckets: defaultdict[int, bytearray] = field(default_factory=lambda: defaultdict(bytearray))
+    unsorted: list[bytearray] = field(default_factory=list)
+    """The records that are in no bucket yet, in pages."""
+
+    def sort(self, records: bytes) -> None:
+        """Adds the records to their buckets."""
+        buckets, start, size = self.buckets, 0, _RECORD.size
+        last = len(records) - size
+        while start <= last:
+            end = start + size + records[start + _ORIGIN_SIZE_AT]
+            buckets[records[start]] += records[start:end]
+            start = end
 
 
 class RecentSends:
@@ -84,7 +95,7 @@ class RecentSends:
     @property
     def size_bytes(self) -> int:
         """The size of the records in memory."""
-        return sum(len(bucket) for segment in self._segments.values() for bucket in segment.buckets.values())
+        return sum(len(part) for one in self._segments.values() for part in (*one.buckets.values(), *one.unsorted))
 
     def resume(self, first: int | None, last: int | None) -> None:
         """Continues a stored log, given its lowest and highest position, or None if it is empty."""
@@ -103,16 +114,18 @@ class RecentSends:
     def confirm(self, row: SendRow) -> None:
         """Adds the records of a row that is durable."""
         position, at_ms, records = row
+        pages = self._open_segment(position, at_ms).unsorted
+        if pages and len(pages[-1]) < PAGE_BYTES:
+            pages[-1] += records
+        else:
+            pages.append(bytearray(records))
+
+    def _open_segment(self, position: int, now_ms: int) -> _Segment:
         if (number := position // SEGMENT_BYTES) not in self._segments:
             self.forget_old()
         segment = self._segments[number]
-        segment.written_ms = at_ms
-        buckets, start, size = segment.buckets, 0, _RECORD.size
-        last = len(records) - size
-        while start <= last:
-            end = start + size + records[start + _ORIGIN_SIZE_AT]
-            buckets[records[start]] += records[start:end]
-            start = end
+        segment.written_ms = now_ms
+        return segment
 
     def fail(self, row: SendRow, error: BaseException) -> None:
         """Has the row looked for in the store, unless the error says that it is not there."""
@@ -137,7 +150,15 @@ class RecentSends:
         self._unread = [one for one in self._unread if one[1] > self.start]
 
     async def catch_up(self) -> None:
-        """Reads the rows that memory lacks. If that fails, retries are stored again until a later call succeeds."""
+        """Prepares for `find` in small steps: sorts new records, and reads the rows that memory lacks. If a read fails,
+        retries are stored again until a later call succeeds."""
+        if any(len(segment.unsorted) > 1 for segment in self._segments.values()):
+            async with self._reading:
+                for segment in list(self._segments.values()):
+                    for _ in range(len(segment.unsorted)):
+                        await asyncio.sleep(0)
+                        if segment.unsorted:
+                            segment.sort(bytes(segment.unsorted.pop()))
         if self._read_rows is None or not self._unread:
             return
         async with self._reading:
@@ -154,7 +175,7 @@ class RecentSends:
                     self._unread.remove(wanted)
                     if page_start > max(start, self.start):
                         self._unread.append((start, page_start))
-                    self.confirm((end, self._clock.now_ms(), b"".join(found)))
+                    self._open_segment(end, self._clock.now_ms()).sort(b"".join(found))
 
     def find(self, queue: Queue, invocation: Invocation) -> StoredSend | None:
         """Returns the message that another attempt at this call stored in the queue, since its last purge and within
@@ -171,6 +192,8 @@ class RecentSends:
 
     def _search(self, prefix: bytes) -> Iterator[StoredSend]:
         for segment in self._segments.values():
+            while segment.unsorted:
+                segment.sort(bytes(segment.unsorted.pop()))
             bucket, end = segment.buckets.get(prefix[0], b""), 0
             while 0 <= (start := bucket.find(prefix, end)) <= len(bucket) - _RECORD.size:
                 _, _, shard, attempt, origin_size, address = _RECORD.unpack_from(bucket, start)

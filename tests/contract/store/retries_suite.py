@@ -113,6 +113,7 @@ class RetryContract:
     async def test_the_oldest_sends_are_forgotten_beyond_the_limit(self, bench, home, clock, monkeypatch):
         monkeypatch.setattr(recent_sends, "BYTES_MAX", 440)
         monkeypatch.setattr(recent_sends, "SEGMENT_BYTES", 88)
+        monkeypatch.setattr(recent_sends, "PAGE_BYTES", 44)
         queue = await bench.create("q")
         sent = [await attempt(bench, queue, 1, str(number)) for number in range(31)]
 
