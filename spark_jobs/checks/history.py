@@ -166,7 +166,7 @@ class History:
 
     def __init__(self, steps: Iterable[Step], queues: Mapping[int, QueueFacts], evidence: Evidence) -> None:
         self.steps = sorted(steps, key=order_of)
-        released = {step.receive_number for step in self.select(EventName.GIVEN_BACK)}
+        released = self._find_released()
         self.changes = [step for step in self.steps if step.event in CHANGES and step.receive_number not in released]
         self.sends = [step for step in self.changes if step.event in SENDS]
         self.ends = [step for step in self.changes if step.event in ENDS]
@@ -209,6 +209,20 @@ class History:
         labels = one.account, one.queue, one.uid, one.tenant, one.run, one.address
         judged = Judgement(at_ms or self.address_ms, judged) if isinstance(judged, Status) else judged
         return Finding(kind, *labels, at_ms, 1, detail, one.message_id, one.window_ms, *judged)
+
+    def _find_released(self) -> set[int]:
+        """Returns the numbers of the receives that were given back, or taken over by a retry. A retry names only the
+        lease before its own. If that one is not recorded, the receive count shows the attempt before it:
+
+            attempt 1 gets lease a ── attempt 2 makes it b, and is killed ── attempt 3 makes it c, and names b
+        """
+        releases = self.select(EventName.GIVEN_BACK)
+        released = {step.receive_number for step in releases}
+        for retry in (step for step in releases if step.is_replay):
+            same = (step for step in self.steps if step.event in RECEIVES and step.receive_count == retry.receive_count)
+            if earlier := [step.receive_number for step in same if step.receive_number <= retry.receive_number]:
+                released.add(max(earlier))
+        return released
 
     def _summarize(self) -> Message:
         """Builds the message's row from its steps. A pop has deleted its message, even if its node was killed before it

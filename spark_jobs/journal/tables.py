@@ -88,6 +88,8 @@ class Step(NamedTuple):
     intent: str = ""
     outcome: str = ""
     census: str = ""
+    receive_count: int = 0
+    is_replay: bool = False
 
     @property
     def time_ms(self) -> int:

@@ -122,7 +122,7 @@ def _format_metrics(now: StateMetadata, statement: Statement, verdict: Verdict, 
     rows = [({label: str(row[label]) for label in QUEUE}, row) for row in now.figures["queues"]]
     series: dict[str, list[tuple[dict[str, str], float]]] = {
         **{
-            gauge: [(labels, row[name]) for labels, row in rows if row[name] is not None]
+            gauge: [(labels, row[name]) for labels, row in rows if row.get(name) is not None]
             for name, gauge in _GAUGES.items()
         },
         **{name: [({}, value)] for name, value in gauges.items()},

@@ -155,3 +155,14 @@ def test_replay_repeats_no_recognized_retry(spark, tmp_path):
     recorded = read_recording(journal, Selection(), stage, "the journal").performance
 
     assert (recorded.sent, recorded.repeated_sends, recorded.redeliveries) == (5, 0, 0)
+
+
+@pytest.mark.usefixtures("in_parts")
+def test_copies_are_linked_across_partitions(spark, tmp_path):
+    servers = Retries(tmp_path / "journal", seed=4)
+    duplicates = servers.play_harmless()
+    servers.close()
+
+    result = audit(spark, [str(tmp_path / "journal")], str(tmp_path / "batch"), Rules())
+
+    assert (result.verdict.state, count(result.tables["queues"], "duplicates")) == ("proven", duplicates)

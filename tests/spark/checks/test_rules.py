@@ -51,6 +51,16 @@ def test_fault_explains_an_early_delivery_only_on_its_queue_and_at_its_time(chan
     assert found == [("hidden too short", status)]
 
 
+@pytest.mark.parametrize(("count", "is_recorded", "is_early"), [(1, False, False), (2, False, True), (1, True, True)])
+def test_retry_replaces_only_its_own_attempts_though_one_is_not_recorded(count, is_recorded, is_early):
+    first, second = step("received", 200, receive_count=1), step("received", 201, receive_count=count)
+    third = step("received", 202, receive_count=count, is_replay=True)
+
+    found = judge(SENT, first, *[second] * is_recorded, third._replace(event="given_back", receive_number=201), third)
+
+    assert found == [("hidden too short", "violation")] * is_early
+
+
 def test_lost_cache_explains_neither_a_resurrection_nor_an_early_fifo_delivery():
     first, second = step("received", 200), step("received", 220)
 
