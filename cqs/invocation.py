@@ -27,3 +27,9 @@ class Invocation(msgspec.Struct, frozen=True, gc=False):
     def for_entry(self, index: int) -> Invocation:
         """Returns the identity of a batch's entry, by its position in the request."""
         return Invocation(b"%b%c" % (self.key[:-1], index), self.attempt)
+
+
+def limit_window_ms(retention_ms: int) -> int:
+    """Returns for how long a message answers the retries of its send. A retry is the only attempt that its caller sees
+    succeed, so its message must not have expired, or be about to."""
+    return min(WINDOW_MS, retention_ms // 2)

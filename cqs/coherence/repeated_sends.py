@@ -37,7 +37,7 @@ from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.event_listener import EventListener
 from cqs.events import Write
-from cqs.invocation import WINDOW_MS
+from cqs.invocation import WINDOW_MS, limit_window_ms
 from cqs.message import Message
 from cqs.pool import unpack_digest
 from cqs.queue import Queue
@@ -74,11 +74,11 @@ class RepeatedSends:
     async def find_stored(self, queue: Queue, repeats: Sequence[Message]) -> dict[int, Copy]:
         """Returns the copies of other attempts that answer these repeats, by the repeat's address. Raises
         ServiceUnavailable or QueueDoesNotExist if they have gone with a purge or with the queue."""
-        found, oldest_ms = {}, self.clock.now_ms() - WINDOW_MS
+        found = {}
         for message, copies in zip(repeats, await self._exchange(queue, repeats, is_everywhere=True), strict=True):
             if any(message.invocation and one.attempt == message.invocation.attempt for one in copies):
                 continue
-            if (best := _choose(copies)) and ids.ms_of(best.address) >= oldest_ms:
+            if best := self._choose_answer(queue, copies):
                 found[message.address] = best
         if found and self.registry_sync.may_be_retired(queue):
             await self.registry_sync.check_not_purged(queue)
@@ -98,8 +98,8 @@ class RepeatedSends:
         known = await self._exchange(queue, repeats, Stage.STORED, is_everywhere=True)
         for message, copies in zip(repeats, known, strict=True):
             stage = Stage.REPLACING if copies else Stage.KEPT
-            if earlier := _choose(
-                [one for one in copies if message.invocation and one.attempt < message.invocation.attempt]
+            if earlier := self._choose_answer(
+                queue, [one for one in copies if message.invocation and one.attempt < message.invocation.attempt]
             ):
                 stage, withdrawn[message.address] = Stage.WITHDRAWN, earlier.address
                 self.withdrawn[message.address] = earlier
@@ -154,6 +154,11 @@ class RepeatedSends:
                 await self.updates.remove(queue, addresses)
                 return True
         return False
+
+    def _choose_answer(self, queue: Queue, copies: Sequence[Copy]) -> Copy | None:
+        """Returns the copy that will be delivered, if it is recent enough to answer a repeat."""
+        best, oldest_ms = _choose(copies), self.clock.now_ms() - limit_window_ms(queue.settings.retention_ms)
+        return best if best and ids.ms_of(best.address) >= oldest_ms else None
 
     def _is_undecided(self, copy: Copy) -> bool:
         is_open = copy.attempt > 1 and copy.stage is Stage.STORED

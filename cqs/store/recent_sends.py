@@ -25,7 +25,7 @@ import structlog
 from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
-from cqs.invocation import WINDOW_MS, Invocation
+from cqs.invocation import WINDOW_MS, Invocation, limit_window_ms
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import SendRow
@@ -186,7 +186,7 @@ class RecentSends:
         for one in matches:
             if addresses.setdefault(max(one.attempt, 1), one.address) != one.address:
                 return None
-        oldest = ids.first_at(self._clock.now_ms() - WINDOW_MS)
+        oldest = ids.first_at(self._clock.now_ms() - limit_window_ms(queue.settings.retention_ms))
         stored = (one for one in matches if one.attempt != _FAILED and one.address >= oldest)
         return next(stored, None) if len(matches) <= MATCHES_MAX else None
 

@@ -59,6 +59,17 @@ class RetryContract:
         await attempt(bench, queue, 3)
         assert await bench.drain(queue) == ["a"]
 
+    @pytest.mark.parametrize("later_ms", [59_000, 61_000])
+    async def test_a_retry_is_not_answered_with_a_message_that_expires(self, bench, clock, later_ms):
+        queue = await bench.create("q", retention_ms=60_000)
+        await attempt(bench, queue, 1)
+        clock.advance_ms(later_ms)
+
+        await attempt(bench, queue, 2)
+
+        clock.advance_ms(2_000)
+        assert await bench.drain(queue) == ["a"]
+
     async def test_the_retry_of_a_batch_stores_only_what_is_missing(self, bench):
         queue = await bench.create("q")
         first = await attempt(bench, queue, 1)

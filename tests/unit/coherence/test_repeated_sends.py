@@ -229,6 +229,17 @@ async def test_retry_after_the_window_is_stored(site):
     assert len(await site.b.stored(site.queue)) == 2
 
 
+async def test_retry_is_not_answered_with_a_message_that_expires(site):
+    site.queue = await site.a.create("brief", site.queue.tags, known_to=[site.b], retention_ms=60_000)
+    await attempt(site, 1)
+    site.town.clock.advance_ms(56_000)
+    await site.town.pass_ms(3_000)
+    second = await attempt(site, 2)
+    await site.town.pass_ms(2_000)
+    assert (await attempt(site, 3)).message_id == second.message_id
+    assert await site.b.drain(site.queue) == ["m"]
+
+
 async def test_retry_after_a_purge_is_stored(site):
     await attempt(site, 1)
     await site.town.wait_for(queues.purge(site.a.engine, site.queue))
