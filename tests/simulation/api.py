@@ -12,7 +12,7 @@ from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
 from cqs.api.pipeline import Pipeline
-from cqs.api.request import Reply, Request, RequestIds
+from cqs.api.request import Head, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.identity import Caller
 from cqs.queue import QueueName
@@ -67,14 +67,14 @@ class Api:
         self._pipeline = Pipeline(self._dispatcher, asyncio.get_running_loop())
         self._last_run: Run | None = None
 
-    async def send(self, name: QueueName, inputs: list[MessageInput], producer: str) -> list[str | None]:
+    async def send(self, name: QueueName, inputs: list[MessageInput], producer: str, headers: Head) -> list[str | None]:
         """Returns the id of each message; None = it failed alone."""
         entries = [{"Id": one.body, **_to_members(one)} for one in inputs]
-        output = await self._call("SendMessageBatch", name, {"Entries": entries}, producer)
+        output = await self._call("SendMessageBatch", name, {"Entries": entries}, headers, producer)
         message_ids = {one["Id"]: one["MessageId"] for one in output.get("Successful", ())}
         return [message_ids.get(one.body) for one in inputs]
 
-    async def receive(self, name: QueueName, request: ReceiveRequest) -> list[Answered]:
+    async def receive(self, name: QueueName, request: ReceiveRequest, headers: Head) -> list[Answered]:
         members = {
             "MaxNumberOfMessages": request.count_max,
             "VisibilityTimeout": request.visibility_ms // 1_000,
@@ -83,27 +83,31 @@ class Api:
             "AttributeNames": ["MessageGroupId"],
         }
         before = await self.engine.coherence.registry_sync.find(name)
-        output = await self._call("ReceiveMessage", name, members)
+        output = await self._call("ReceiveMessage", name, members, headers)
         uids = [queue.uid for queue in (before, self.engine.registry.get(name)) if queue]
         return [self._read_message(one, uids) for one in output.get("Messages", ())]
 
-    async def delete(self, name: QueueName, handle: str) -> None:
-        await self._call("DeleteMessage", name, {"ReceiptHandle": handle})
+    async def delete(self, name: QueueName, handle: str, headers: Head) -> None:
+        await self._call("DeleteMessage", name, {"ReceiptHandle": handle}, headers)
 
     def _read_message(self, message: dict[str, Any], uids: list[int]) -> Answered:
         handle, group = message["ReceiptHandle"], message.get("Attributes", {}).get("MessageGroupId")
         receipt = next(filter(None, (self.engine.receipts.read(handle, uid) for uid in uids)))
         return Answered(message["Body"], message["MessageId"], group, handle, receipt)
 
-    async def _call(self, action: str, name: QueueName, members: dict[str, Any], producer: str = "") -> dict[str, Any]:
+    async def _call(
+        self, action: str, name: QueueName, members: dict[str, Any], headers: Head, producer: str = ""
+    ) -> dict[str, Any]:
         head = {
             b"x-amz-target": f"AmazonSQS.{action}".encode(),
             b"content-type": b"application/x-amz-json-1.0",
             b"x-cqs-producer": producer.encode(),
+            **headers,
         }
         body = json.dumps({"QueueUrl": f"http://localhost/{name.account}/{name.name}", **members}).encode()
-        connection = _Connection()
-        assert self._pipeline.offer(connection, Request(b"POST", b"/", [], body, head=head), head)
+        connection, request = _Connection(), Request(b"POST", b"/", [], body, head=head)
+        if not self._pipeline.offer(connection, request, head):
+            connection.dispatch(request, None)
         try:
             reply = await connection.result
         except asyncio.CancelledError:

@@ -9,7 +9,7 @@ from math import inf
 from typing import NamedTuple
 
 from cqs.cluster.homes import GRACE_MS, GRACE_UNANNOUNCED_MS, HOLD_MS, RETURN_MS
-from tests.simulation.history import HOMES, Call, Delivery, History, Send
+from tests.simulation.history import HOMES, Call, Delivery, History, NodeLoss, Receive, Send
 from tests.simulation.store import TIMEOUT_S
 
 DEAD = "dead-"
@@ -37,6 +37,9 @@ def find_violations(history: History) -> list[Violation]:
         find_sent_twice,
         find_late_deletes,
         find_popped_twice,
+        find_second_copies,
+        find_withheld,
+        find_merged,
     )
     return sorted(violation for check in checks for violation in check(history))
 
@@ -223,6 +226,57 @@ def find_sent_twice(history: History) -> Iterator[Violation]:
                 yield Violation(one.ended, "stored twice", (one.body,))
 
 
+def find_second_copies(history: History) -> Iterator[Violation]:
+    """A send that an SDK retries delivers one message, whose id it is told, even through the loss of a node."""
+    deliveries = _group(history.deliveries, lambda one: one.body)
+    for send in history.sends:
+        if len(send.attempts) < 2 or not send.message_id or send.queue.endswith(".fifo"):
+            continue
+        message_ids = {send.message_id} if history.bodies.get(send.message_id) == send.body else set()
+        for one in deliveries[send.body]:
+            message_ids.add(one.message_id)
+            if len(message_ids) > 1 and one.ended < history.redriven_ms:
+                if not _may_forget(history, send, max(one.ended, send.ended), node_losses=1):
+                    yield Violation(max(one.ended, send.ended), "stored again by a retry", (send.body,), str(send))
+                break
+
+
+def find_withheld(history: History) -> Iterator[Violation]:
+    """The retry of a receive gets what its other attempts took, while that is hidden and nobody has touched it."""
+    touches = _group((*history.deletes, *history.changes), lambda one: one.of.address)
+    for call in history.receives:
+        if not (missing := sorted(call.answered.keys() - call.heard)):
+            continue
+        ended = max(one.ended for one in call.attempts if one.ended < inf)
+        is_hidden = ended + history.skew_ms < call.began + call.visibility_ms
+        is_touched = any(one.began <= ended and one.ended >= call.began for at in missing for one in touches[at])
+        bodies = tuple(call.answered[address] for address in missing)
+        may_expire = any(_find_expiry(history, send) <= ended for send in history.sends if send.body in bodies)
+        if is_hidden and not (is_touched or may_expire or _may_forget(history, call, ended, node_losses=0)):
+            yield Violation(ended, "withheld from a retry", bodies, str(call))
+
+
+def _may_forget(history: History, call: Send | Receive, by_ms: float, node_losses: int) -> bool:
+    """Whether the attempts met a purge, two data centres, the loss of more nodes than that, or any other fault."""
+    faults = [one for one in history.faults if one.began <= by_ms and call.began <= one.ended + RECOVERY_MS]
+    return (
+        _may_be_purged(history, call, by_ms)
+        or len({one.datacenter for one in call.attempts}) > 1
+        or not all(isinstance(one, NodeLoss) for one in faults)
+        or sum(one.began <= call.ended and call.began <= one.ended for one in faults) > node_losses
+    )
+
+
+def find_merged(history: History) -> Iterator[Violation]:
+    """Calls that do not say that they are retries each make a message, however equal they are."""
+    deletes = _group(history.deletes, lambda one: one.of.body)
+    for sends in history.equal_sends:
+        message_ids, body = [one.message_id for one in sends if one.message_id], sends[0].body
+        is_short = len({one.of.message_id for one in deletes[body]}) < len(message_ids)
+        if len(set(message_ids)) < len(message_ids) or (is_short and not _may_be_purged(history, sends[0], inf)):
+            yield Violation(inf, "lost among equal sends", (body,))
+
+
 def find_late_deletes(history: History) -> Iterator[Violation]:
     """A FIFO message is not deleted under the consumer that holds it, which would let another have the next one."""
     deliveries = _group(history.deliveries, lambda one: one.address)
@@ -242,7 +296,7 @@ def find_late_deletes(history: History) -> Iterator[Violation]:
                         yield Violation(delete.ended, "deleted with an expired handle", (held.body,))
 
 
-def _may_be_purged(history: History, send: Send, by_ms: float) -> bool:
+def _may_be_purged(history: History, send: Call, by_ms: float) -> bool:
     return any(one.queue == send.queue and one.ended >= send.began and one.began <= by_ms for one in history.purges)
 
 

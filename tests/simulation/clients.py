@@ -21,9 +21,10 @@ from cqs.service.pools import leases
 from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.shards.rules import SHARDS_TAG
+from tests.simulation import sdk
 from tests.simulation.api import Answered, Api
 from tests.simulation.checks import DEAD
-from tests.simulation.history import Call, Change, Delete, Delivery, Pop, Send
+from tests.simulation.history import Call, Change, Delete, Delivery, Pop, Receive, Send
 from tests.simulation.loop import START_MS
 from tests.simulation.node import NoAnswer
 from tests.simulation.plan import BY_POP, BY_TAG, FIFO, POOL, STANDARD
@@ -45,6 +46,8 @@ PRODUCERS = 16
 """The names under which each client sends, and which choose the shard of a standard queue."""
 BURST_SHARE = 0.25
 """Of the sends and receives, which are timed to reach a node together with others."""
+CONSTANT_SHARE = 0.15
+"""Of the calls with an invocation id, those of a program that always gives the same."""
 
 
 class Clients:
@@ -105,6 +108,9 @@ class Clients:
         operators = [self._operate()] if self._world.plan.operations else []
         if self._world.plan.resizes and self._name == STANDARD:
             operators.append(self._resize())
+        plan = self._world.plan
+        if plan.lost_share and self._name != FIFO and not (plan.retention_ms or plan.single_delivery):
+            operators.append(self._produce_equal())
         return [*map(self._produce, self._groups), *operators]
 
     def list_consumers(self) -> list:
@@ -137,6 +143,23 @@ class Clients:
             if self._rng.random() < BURST_SHARE:
                 await asyncio.sleep(-self._loop.ms % 1_000 / 1_000)
 
+    async def _produce_equal(self) -> None:
+        """Sends each body three times under one id, and means three messages."""
+        headers = sdk.build_headers(sdk.CONSTANT_ID)
+        while not self._world.is_calm:
+            message = self._draw_input("a", is_plain=True)
+            work = partial(Api.send, inputs=[message], producer="", headers=headers)
+            sends = [Send(queue=self._name, began=self._loop.ms, body=message.body, group="a") for _ in range(3)]
+            self._history.sends += sends
+            self._history.equal_sends.append(sends)
+            for send in sends:
+                with contextlib.suppress(CqsError):
+                    self._record_results([send], await self._call(send, "send", work, [send]))
+                await self._pause(self._rng.choice((0.0, 2.0)))
+
+    def _draw_is_constant(self) -> bool:
+        return bool(self._world.plan.lost_share) and self._rng.random() < CONSTANT_SHARE
+
     async def _submit(self, group: str, inputs: list[MessageInput]) -> list[Send]:
         """A FIFO send is repeated until it is acknowledged."""
         began = self._loop.ms
@@ -163,10 +186,21 @@ class Clients:
         producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
         work = partial(Api.send, inputs=inputs, producer=producer)
         needs_whole_pool = any(pool_rules.read_key(one.attributes) is not None for one in inputs)
+
+        async def attempt(headers):
+            call = Call(queue=self._name, began=self._loop.ms)
+            for one in sends:
+                one.attempts.append(call)
+            return await self._call(call, "send", partial(work, headers=headers), sends, needs_whole_pool)
+
         try:
-            results = await self._call(sends[0], "send", work, sends, needs_whole_pool)
+            results = await sdk.invoke(self._world, attempt, sdk.CONSTANT_ID if self._draw_is_constant() else b"")
         except CqsError:
             return False
+        self._record_results(sends, results)
+        return True
+
+    def _record_results(self, sends: list[Send], results: list[str | None]) -> None:
         stored = {
             one.message_id for replica in self._world.keyspace.replicas.values() for one in replica.list_messages()
         }
@@ -175,7 +209,6 @@ class Clients:
                 one.ended, one.message_id, one.was_missing = self._loop.ms, message_id, message_id not in stored
             else:
                 self._history.failures.append(replace(one, ended=self._loop.ms))
-        return True
 
     async def _consume(self, name: str, pause_s: float) -> None:
         rng, single = self._rng, self._world.plan.single_delivery if name == self._name else ""
@@ -216,10 +249,32 @@ class Clients:
         self._history.popped += [delivery for delivery, _ in held or ()]
         return held
 
-    async def _receive(self, name: str, request: ReceiveRequest, work=Api.receive) -> list | None:
+    async def _invoke_receive(self, call: Call, request: ReceiveRequest) -> list[Answered]:
+        whole = Receive(**vars(call), visibility_ms=request.visibility_ms)
+
+        async def attempt(headers):
+            whole.attempts.append(own := replace(call, began=self._loop.ms))
+            answer = await self._call(own, "receive", partial(Api.receive, request=request, headers=headers))
+            own.ended = self._loop.ms
+            whole.answered |= {one.receipt.address: one.body for one in answer}
+            return answer
+
+        is_constant = self._draw_is_constant()
+        answer = await (
+            attempt(sdk.build_headers(sdk.CONSTANT_ID)) if is_constant else sdk.invoke(self._world, attempt)
+        )
+        call.datacenter, call.node = whole.attempts[-1].datacenter, whole.attempts[-1].node
+        whole.ended, whole.heard = self._loop.ms, {one.receipt.address for one in answer}
+        self._history.receives.append(whole)
+        return answer
+
+    async def _receive(self, name: str, request: ReceiveRequest, pop=None) -> list | None:
         call = Call(queue=name, began=self._loop.ms)
         try:
-            answer = await self._call(call, "receive", partial(work, request=request))
+            if pop:
+                answer = await self._call(call, "receive", partial(pop, request=request))
+            else:
+                answer = await self._invoke_receive(call, request)
         except CqsError:
             return None
         held, number = [], next(self._numbers)
@@ -278,10 +333,18 @@ class Clients:
         return bool(await self._delete(delivery, handle))
 
     async def _delete(self, delivery: Delivery, handle: str) -> bool | None:
-        call = Delete(queue=delivery.queue, began=self._loop.ms, of=delivery)
-        in_pool = partial(_change_lease, handle=handle, kind=leases.Kind.COMPLETE)
-        work = _in_service(in_pool) if delivery.queue == POOL else partial(Api.delete, handle=handle)
-        return await self._attempt(call, self._history.deletes, "delete", work)
+        in_pool = _in_service(partial(_change_lease, handle=handle, kind=leases.Kind.COMPLETE))
+
+        async def attempt(headers):
+            call = Delete(queue=delivery.queue, began=self._loop.ms, of=delivery)
+            work = in_pool if delivery.queue == POOL else partial(Api.delete, handle=handle, headers=headers)
+            if (is_done := await self._attempt(call, self._history.deletes, "delete", work)) is None:
+                raise NoAnswer
+            return is_done
+
+        with contextlib.suppress(NoAnswer):
+            return await sdk.invoke(self._world, attempt)
+        return None
 
     async def _change(self, delivery: Delivery, handle: str, timeout_ms: int, kind: leases.Kind) -> bool | None:
         call = Change(queue=delivery.queue, began=self._loop.ms, of=delivery, timeout_ms=timeout_ms)
@@ -310,6 +373,7 @@ class Clients:
             if self._has_dead_letters and self._name != FIFO and self._rng.random() < 0.5:
                 with contextlib.suppress(CqsError):
                     call = Call(queue=self._name, began=self._loop.ms)
+                    self._history.redriven_ms = min(self._history.redriven_ms, call.began)
                     await self._call(call, "move", lambda api, _: move_tasks.start(api.engine, self._dead.arn, "", 0))
             else:
                 await self._rng.choice((self._purge, self._purge, self._recreate, self._tag))()

@@ -11,7 +11,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from cqs.cluster.server_changes import add_server, remove_server
-from tests.simulation.history import Call
+from tests.simulation.history import Call, NodeLoss
 from tests.simulation.network import Fate, Trap, Weather
 from tests.simulation.store import STORE
 from tests.simulation.trace import FAULT
@@ -277,7 +277,7 @@ def end_lasting_fault(world: Simulation) -> None:
 
 async def _inject_together(world: Simulation, faults: list, end_s: float) -> None:
     rng, struck = world.rng, world.loop.create_future()
-    span = Call(queue="", began=0)
+    span = (NodeLoss if {*faults} <= {kill_node, kill_leader, stop_node} else Call)(queue="", began=0)
 
     def strike(name: str) -> None:
         node = world.nodes[name]

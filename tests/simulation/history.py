@@ -51,6 +51,24 @@ class Send(Call):
     message_id: str = ""
     was_missing: bool = False
     """No queue had its message when it was acknowledged, so no later purge explains a loss."""
+    attempts: list[Call] = field(default_factory=list)
+    """Those that an SDK made of it."""
+
+
+class NodeLoss(Call):
+    """A fault that only kills or stops a node."""
+
+
+@dataclass(kw_only=True)
+class Receive(Call):
+    """With all the attempts that an SDK made of it."""
+
+    visibility_ms: int
+    attempts: list[Call] = field(default_factory=list)
+    answered: dict[int, str] = field(default_factory=dict)
+    """The bodies in the answers to all attempts, by address."""
+    heard: set[int] = field(default_factory=set)
+    """The addresses in the answer that reached the client."""
 
 
 @dataclass(kw_only=True)
@@ -104,6 +122,11 @@ class History:
     touches: defaultdict[str, list[Call]] = field(default_factory=lambda: defaultdict(list))
     """When a fault affected a node or a cache server, by its name."""
     sends: list[Send] = field(default_factory=list)
+    equal_sends: list[list[Send]] = field(default_factory=list)
+    """Separate calls with one id and one body."""
+    redriven_ms: float = inf
+    """From then on, dead letters may return under new ids."""
+    receives: list[Receive] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     deletes: list[Delete] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)

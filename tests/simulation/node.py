@@ -181,5 +181,10 @@ class SimulatedNode:
             listener=JournalListener(world.history, world.journals),
             cluster=cluster,
             scans=StoreScans(deep_scan=store.scan, filter_confirmed=store.filter_confirmed),
-            tuning=Tuning(is_purge_wait_on=False, scaling=SCALING, window_size=world.plan.window),
+            tuning=Tuning(
+                is_purge_wait_on=False,
+                scaling=SCALING,
+                window_size=world.plan.window,
+                is_retry_dedup_on=world.plan.is_retry_dedup_on,
+            ),
         )

@@ -62,6 +62,9 @@ class Plan:
     retention_ms: int = 0
     """Until the queues are drained; 0 = longer than any run."""
     is_expiry_tagged: bool = False
+    lost_share: float = 0.0
+    """Of answers, those that do not reach their client. With any, the clients retry as the SDKs do."""
+    is_retry_dedup_on: bool = True
 
     @property
     def is_each(self) -> bool:
@@ -77,6 +80,7 @@ def draw_plan(seed: int) -> Plan:
         plan = replace(plan, faults=faults, operations=12, lengths_s=(0.5, 7.0, 14.0))
     plan = _add_retention(random.Random(f"retention {seed}"), plan)
     plan = _add_cache_faults(random.Random(f"cache faults {seed}"), plan)
+    plan = _add_retries(random.Random(f"retries {seed}"), plan)
     kind = rng.random()
     if kind < 0.6:
         return plan
@@ -90,6 +94,15 @@ def draw_plan(seed: int) -> Plan:
 def _add_cache_faults(rng: random.Random, plan: Plan) -> Plan:
     added = [name for name in ("stall_caches", "revert_cache", "promote_replica", "switch_proxy") if rng.random() < 0.2]
     return replace(plan, faults=(*plan.faults, *added))
+
+
+def _add_retries(rng: random.Random, plan: Plan) -> Plan:
+    """Some runs only lose nodes, since other faults excuse a second copy."""
+    if rng.random() < 0.6:
+        return plan
+    if plan.datacenters == 1 and rng.random() < 0.3:
+        plan = replace(plan, faults=("kill_node", "stop_node"), calls=(("append",), *plan.calls[1:]), lasting="")
+    return replace(plan, lost_share=rng.choice((0.02, 0.1, 0.3)))
 
 
 def _add_retention(rng: random.Random, plan: Plan) -> Plan:
