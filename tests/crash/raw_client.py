@@ -69,13 +69,13 @@ class RawClient:
             self._writer.close()
         self._reader = self._writer = None
 
-    async def call(self, action: str, **members: Any) -> dict[str, Any]:
-        """Returns the response. Raises Refused or ConnectionLost."""
+    async def call(self, action: str, headers: str = "", /, **members: Any) -> dict[str, Any]:
+        """Returns the response. `headers` are whole lines. Raises Refused or ConnectionLost."""
         is_sns = action in SNS_ACTIONS
         kind = FORM if is_sns else f"application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}"
         try:
             request = encode_sns(action, members) if is_sns else json.dumps(members)
-            status, body = await self._exchange(f"Content-Type: {kind}", request.encode())
+            status, body = await self._exchange(f"{headers}Content-Type: {kind}", request.encode())
         except (OSError, EOFError, asyncio.IncompleteReadError) as error:
             self.close()
             raise ConnectionLost(action) from error

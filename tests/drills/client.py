@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -61,9 +62,11 @@ class Client:
     async def call(self, action: str, *, wait_s: float = 0, **members: Any) -> Answer:
         """Returns the first attempt that succeeds or is refused (not throttled), or else the last. Never raises."""
         unknown, pause_s, queue = 0, PAUSE_MIN_S, members.get("QueueUrl", "").rpartition("/")[2]
+        call_id = uuid.uuid4()
         for left in range(self._tries - 1, -1, -1):
+            headers = f"amz-sdk-invocation-id: {call_id}\r\namz-sdk-request: attempt={self._tries - left}\r\n"
             started_s = time.monotonic()
-            outcome, content = await self._attempt(action, members, wait_s)
+            outcome, content = await self._attempt(action, headers, members, wait_s)
             ended_s = time.monotonic()
             is_done = outcome is Outcome.DONE
             error = "" if is_done else str(content["error"])
@@ -78,13 +81,15 @@ class Client:
             pause_s = min(2 * pause_s, PAUSE_MAX_S)
         return Answer(outcome, content, started_s, ended_s, unknown)
 
-    async def _attempt(self, action: str, members: dict[str, Any], wait_s: float) -> tuple[Outcome, dict[str, Any]]:
+    async def _attempt(
+        self, action: str, headers: str, members: dict[str, Any], wait_s: float
+    ) -> tuple[Outcome, dict[str, Any]]:
         ports = self._ports()
         port = ports[self._turn % len(ports)]
         client = self._clients.setdefault(port, RawClient(port, self._producer))
         try:
             async with asyncio.timeout(ANSWER_S_MAX + wait_s):
-                return Outcome.DONE, await client.call(action, **members)
+                return Outcome.DONE, await client.call(action, headers, **members)
         except Refused as refusal:
             outcome = Outcome.UNKNOWN if refusal.status >= 500 else Outcome.REFUSED
             return outcome, {"error": str(refusal)}
