@@ -85,13 +85,14 @@ async def test_subscriptions_of_one_data_centre_get_what_is_published_in_the_oth
 
 
 async def lose_answers(monkeypatch, *, times, hidden_s, is_deleting=False):
-    """A run without faults, in which the answers that have five certain messages do not arrive."""
+    """A run without faults, in which the answers that have five certain messages do not arrive. Its
+    clients do not name their calls, so no retry gets those messages."""
     for name, value in {"LISTENERS": {"events": 1}, "PUBLISHERS": 1, "MESSAGES": 5, "PATIENCE_S": 3}.items():
         monkeypatch.setattr(topic_load, name, value)
     monkeypatch.setattr(topic_load, "HIDDEN_S", hidden_s)
     call, rng = RawClient.call, random.Random(0)
 
-    async def call_and_lose(client, action, **members):
+    async def call_and_lose(client, action, _headers="", **members):
         nonlocal times
         answer = await call(client, action, **members)
         if not (times and answer.get("Messages")):
