@@ -227,18 +227,21 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], lost: set[str], audit
 
 def list_failures(row: table.Row) -> list[str]:
     """Lists what the result should have and lacks. Spark counts more duplicates than the clients if a kill has cut
-    off the answer to a receive, and more messages than were acknowledged if it has cut off that to a send."""
+    off the answer to a receive, and more messages than were acknowledged if it has cut off that to a send. Without
+    `retry_dedup`, the journal does not show that two messages came from one send."""
     removed = int(row["removed"])
-    copies = int(row["received"]) + int(row.get("duplicates stored twice", 0))
+    stored_twice, is_on = int(row.get("duplicates stored twice", 0)), row["retry_dedup"] == "on"
+    copies = int(row["received"]) + stored_twice
+    recorded = int(row["duplicates"]) - (0 if is_on else stored_twice)
     exact = {
         "verdict": "violated" if removed else "proven",
         **dict.fromkeys(("lost", "lost, audit", "removed and named"), removed),
         **dict.fromkeys(("open, audit", "undecided, audit", "violations, audit"), 0),
         "sent, audit": copies + removed,
         "ended, audit": copies,
-        **({"duplicates": 0} if row["retry_dedup"] == "on" else {}),
+        **({"duplicates": 0} if is_on else {}),
     }
-    least = {"acknowledged": int(row["messages"]), "duplicates, audit": int(row["duplicates"])}
+    least = {"acknowledged": int(row["messages"]), "duplicates, audit": recorded}
     return [
         *(f"{name}: {value}, but it is {row[name]}" for name, value in exact.items() if row[name] != value),
         *(f"{name}: {value} or more, but it is {row[name]}" for name, value in least.items() if int(row[name]) < value),
