@@ -260,6 +260,7 @@ def find_withheld(history: History) -> Iterator[Violation]:
 def _may_forget(history: History, call: Send | Receive, by_ms: float, node_losses: int) -> bool:
     """Whether the attempts met a purge, two data centres, the loss of more nodes than that, or any other fault."""
     faults = [one for one in history.faults if one.began <= by_ms and call.began <= one.ended + RECOVERY_MS]
+    faults = [one for one in faults if one.began >= history.faults[0].began]  # not the first listing of the servers
     return (
         _may_be_purged(history, call, by_ms)
         or len({one.datacenter for one in call.attempts}) > 1

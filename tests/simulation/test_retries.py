@@ -15,9 +15,10 @@ def find_rules(plan, seed=0):
     return {violation.rule for violation in simulate(seed, plan).violations}
 
 
-def test_retries_take_effect_twice_only_with_the_setting_off():
-    assert find_rules(LOSSY) == set()
-    assert find_rules(replace(LOSSY, is_retry_dedup_on=False)) == {"stored again by a retry", "withheld from a retry"}
+@pytest.mark.parametrize("plan", [LOSSY, KILLS])
+def test_retries_take_effect_twice_only_with_the_setting_off(plan):
+    assert find_rules(plan) == set()
+    assert find_rules(replace(plan, is_retry_dedup_on=False)) == {"stored again by a retry", "withheld from a retry"}
 
 
 @pytest.mark.extended
