@@ -228,7 +228,8 @@ def find_sent_twice(history: History) -> Iterator[Violation]:
 
 
 def find_second_copies(history: History) -> Iterator[Violation]:
-    """A send that an SDK retries delivers one message, whose id it is told, even through the loss of a node."""
+    """A send that an SDK retries delivers one message, whose id it is told, even through the loss of the first
+    attempt's node."""
     deliveries = _group(history.deliveries, lambda one: one.body)
     for send in history.sends:
         if len(send.attempts) < 2 or not send.message_id or send.queue.endswith(".fifo"):
@@ -237,7 +238,7 @@ def find_second_copies(history: History) -> Iterator[Violation]:
         for one in deliveries[send.body]:
             message_ids.add(one.message_id)
             if len(message_ids) > 1 and one.ended < history.redriven_ms:
-                if not _may_forget(history, send, max(one.ended, send.ended), node_losses=1):
+                if not _may_forget(history, send, max(one.ended, send.ended), send.attempts[1:]):
                     yield Violation(max(one.ended, send.ended), "stored again by a retry", (send.body,), str(send))
                 break
 
@@ -253,19 +254,20 @@ def find_withheld(history: History) -> Iterator[Violation]:
         is_touched = any(one.began <= ended and one.ended >= call.began for at in missing for one in touches[at])
         bodies = tuple(call.answered[address] for address in missing)
         may_expire = any(_find_expiry(history, send) <= ended for send in history.sends if send.body in bodies)
-        if is_hidden and not (is_touched or may_expire or _may_forget(history, call, ended, node_losses=0)):
+        if is_hidden and not (is_touched or may_expire or _may_forget(history, call, ended, call.attempts)):
             yield Violation(ended, "withheld from a retry", bodies, str(call))
 
 
-def _may_forget(history: History, call: Send | Receive, by_ms: float, node_losses: int) -> bool:
-    """Whether the attempts met a purge, two data centres, the loss of more nodes than that, or any other fault."""
+def _may_forget(history: History, call: Send | Receive, by_ms: float, needed: list[Call]) -> bool:
+    """Whether the attempts met a purge, two data centres or a fault. The loss of a node counts only if one of the
+    `needed` attempts failed."""
     faults = [one for one in history.faults if one.began <= by_ms and call.began <= one.ended + RECOVERY_MS]
     faults = [one for one in faults if one.began >= history.faults[0].began]  # not the first listing of the servers
     return (
         _may_be_purged(history, call, by_ms)
         or len({one.datacenter for one in call.attempts}) > 1
         or not all(isinstance(one, NodeLoss) for one in faults)
-        or sum(one.began <= call.ended and call.began <= one.ended for one in faults) > node_losses
+        or (bool(faults) and any(one.ended == inf for one in needed))
     )
 
 

@@ -191,7 +191,9 @@ class Clients:
             call = Call(queue=self._name, began=self._loop.ms)
             for one in sends:
                 one.attempts.append(call)
-            return await self._call(call, "send", partial(work, headers=headers), sends, needs_whole_pool)
+            results = await self._call(call, "send", partial(work, headers=headers), sends, needs_whole_pool)
+            call.ended = self._loop.ms
+            return results
 
         try:
             results = await sdk.invoke(self._world, attempt, sdk.CONSTANT_ID if self._draw_is_constant() else b"")
@@ -254,7 +256,12 @@ class Clients:
 
         async def attempt(headers):
             whole.attempts.append(own := replace(call, began=self._loop.ms))
-            answer = await self._call(own, "receive", partial(Api.receive, request=request, headers=headers))
+            try:
+                answer = await self._call(own, "receive", partial(Api.receive, request=request, headers=headers))
+            except CqsError:
+                if own is not whole.attempts[-1]:
+                    self._history.failures.pop()  # Nobody hears it, and its retry may have taken its messages.
+                raise
             own.ended = self._loop.ms
             whole.answered |= {one.receipt.address: one.body for one in answer}
             return answer
