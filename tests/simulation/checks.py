@@ -229,10 +229,15 @@ def find_sent_twice(history: History) -> Iterator[Violation]:
 
 def find_second_copies(history: History) -> Iterator[Violation]:
     """A send that an SDK retries delivers one message, whose id it is told, even through the loss of the first
-    attempt's node."""
+    attempt's node. An attempt that its retry has overtaken looks like a new call with the same id."""
     deliveries = _group(history.deliveries, lambda one: one.body)
     for send in history.sends:
-        if len(send.attempts) < 2 or not send.message_id or send.queue.endswith(".fifo"):
+        if (
+            len(send.attempts) < 2
+            or not send.message_id
+            or send.queue.endswith(".fifo")
+            or send.body in history.overtaken
+        ):
             continue
         message_ids = {send.message_id} if history.bodies.get(send.message_id) == send.body else set()
         for one in deliveries[send.body]:
@@ -259,13 +264,13 @@ def find_withheld(history: History) -> Iterator[Violation]:
 
 
 def _may_forget(history: History, call: Send | Receive, by_ms: float, needed: list[Call]) -> bool:
-    """Whether the attempts met a purge, two data centres or a fault. The loss of a node counts only if one of the
-    `needed` attempts failed."""
+    """Whether the attempts met a purge or a fault, or were made away from the queue's home. The loss of a node counts
+    only if one of the `needed` attempts failed."""
     faults = [one for one in history.faults if one.began <= by_ms and call.began <= one.ended + RECOVERY_MS]
     faults = [one for one in faults if one.began >= history.faults[0].began]  # not the first listing of the servers
     return (
         _may_be_purged(history, call, by_ms)
-        or len({one.datacenter for one in call.attempts}) > 1
+        or any(map(history.is_abroad, call.attempts))
         or not all(isinstance(one, NodeLoss) for one in faults)
         or (bool(faults) and any(one.ended == inf for one in needed))
     )

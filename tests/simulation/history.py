@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
+from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
@@ -124,6 +125,10 @@ class History:
     sends: list[Send] = field(default_factory=list)
     equal_sends: list[list[Send]] = field(default_factory=list)
     """Separate calls with one id and one body."""
+    overtaken: set[str] = field(default_factory=set)
+    """The bodies of which an attempt, by the nodes' clocks, began only when its retry was stored."""
+    homes: defaultdict[str, dict[int, str]] = field(default_factory=lambda: defaultdict(dict))
+    """By queue, the data centre that became its home at each time."""
     redriven_ms: float = inf
     """From then on, dead letters may return under new ids."""
     receives: list[Receive] = field(default_factory=list)
@@ -186,6 +191,28 @@ class History:
                 self.faults.append(Call(queue="", began=step.ms, ended=step.ms + GRACE_MS))
                 if step.what == "store.take_home":
                     self.touches[HOMES].append(self.faults[-1])
+
+    def record_homes(self, steps: list[Step], names: dict[int, str]) -> None:
+        for step in steps if self.has_homes else ():
+            if isinstance(home := step.result, Home) and step.what == "store.take_home":
+                self.homes[names.get(home.queue_uid, "")][step.ms] = home.datacenter
+
+    def is_abroad(self, call: Call) -> bool:
+        """Whether it was made in a data centre that did not have the queue's cache."""
+        homes = [home for ms, home in self.homes[call.queue].items() if ms <= call.began]
+        return self.has_homes and homes[-1:] != [call.datacenter]
+
+    def record_overtaken(self, steps: list[Step], offsets_ms: dict[str, int]) -> None:
+        """`offsets_ms` turn a step's time into that of its node's clock."""
+        copies = defaultdict(list)
+        for step in steps:
+            for one in step.args[1] if step.what == "store.append" else ():
+                if one.invocation:
+                    copies[one.body].append((one.invocation.attempt, one.address, step.ms + offsets_ms[step.who]))
+        for body, some in copies.items():
+            for (first, address, _), (second, _, stored_ms) in combinations(sorted(some), 2):
+                if first < second and ids.ms_of(address) >= stored_ms:
+                    self.overtaken.add(body)
 
     def record_deleters(self, steps: list[Step]) -> None:
         for step in steps if self.pops else ():

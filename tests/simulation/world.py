@@ -151,6 +151,9 @@ class Simulation:
         self.history.record_choices(self.trace.steps)
         self.history.record_deleters(self.trace.steps)
         self.history.record_rival_homes(self.trace.steps)
+        self.history.record_homes(self.trace.steps, self.trace.names)
+        offsets_ms = {name: node.clock.now_ms() - self.loop.ms for name, node in self.nodes.items()}
+        self.history.record_overtaken(self.trace.steps, offsets_ms)
         return find_violations(self.history) or self._check_journals()
 
     def _check_journals(self) -> list[Violation]:
