@@ -23,11 +23,11 @@ class Journals:
 
     def find_early(self, skew_ms: int) -> Iterator[tuple[int, Redelivery]]:
         """The deliveries within the timeout of the receive before them, with their addresses. A retry that
-        takes a lease over stands for the receive that had it."""
+        takes a lease over stands for the earlier receives with its count."""
         for address, receives in self.receives.items():
             receives.sort(key=lambda one: (one[0].received_ms, one[0].receive_number))
-            taken_over = {one.replaced_number for one, _, _ in receives}
-            kept = [one for one in receives if one[0].receive_number not in taken_over]
+            replays = {one.receive_count: one.receive_number for one, _, _ in receives if one.replaced_number}
+            kept = [one for one in receives if one[0].receive_number >= replays.get(one[0].receive_count, 0)]
             for (first, event, _), (second, _, queue) in pairwise(kept):
                 until_ms = min(first.hidden_until_ms, self.changed.get(address, first.hidden_until_ms))
                 if first.receive_number != second.receive_number and second.received_ms + skew_ms < until_ms:
