@@ -239,11 +239,13 @@ def find_second_copies(history: History) -> Iterator[Violation]:
             or send.body in history.overtaken
         ):
             continue
+        # A retry that a pool's key answers leaves no record, so the loss of that answer too is a second fault.
+        needed = send.attempts if send.has_key and len(send.attempts) > 2 else send.attempts[1:]
         message_ids = {send.message_id} if history.bodies.get(send.message_id) == send.body else set()
         for one in deliveries[send.body]:
             message_ids.add(one.message_id)
             if len(message_ids) > 1 and one.ended < history.redriven_ms:
-                if not _may_forget(history, send, max(one.ended, send.ended), send.attempts[1:]):
+                if not _may_forget(history, send, max(one.ended, send.ended), needed):
                     yield Violation(max(one.ended, send.ended), "stored again by a retry", (send.body,), str(send))
                 break
 

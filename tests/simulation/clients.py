@@ -185,7 +185,9 @@ class Clients:
     async def _send(self, inputs: list[MessageInput], sends: list[Send]) -> bool:
         producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
         work = partial(Api.send, inputs=inputs, producer=producer)
-        needs_whole_pool = any(pool_rules.read_key(one.attributes) is not None for one in inputs)
+        for send, one in zip(sends, inputs, strict=True):
+            send.has_key = pool_rules.read_key(one.attributes) is not None
+        needs_whole_pool = any(send.has_key for send in sends)
 
         async def attempt(headers):
             call = Call(queue=self._name, began=self._loop.ms)
@@ -263,7 +265,9 @@ class Clients:
                     self._history.failures.pop()  # Nobody hears it, and its retry may have taken its messages.
                 raise
             own.ended = self._loop.ms
-            whole.answered |= {one.receipt.address: one.body for one in answer}
+            whole.answered |= {
+                one.receipt.address: one.body for one in answer if self._history.find_origin(one.receipt)
+            }
             return answer
 
         is_constant = self._draw_is_constant()

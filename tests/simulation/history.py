@@ -50,6 +50,7 @@ class Send(Call):
     group: str | None
     delay_ms: int = 0
     message_id: str = ""
+    has_key: bool = False
     was_missing: bool = False
     """No queue had its message when it was acknowledged, so no later purge explains a loss."""
     attempts: list[Call] = field(default_factory=list)
@@ -67,7 +68,7 @@ class Receive(Call):
     visibility_ms: int
     attempts: list[Call] = field(default_factory=list)
     answered: dict[int, str] = field(default_factory=dict)
-    """The bodies in the answers to all attempts, by address."""
+    """The bodies that a cache gave to any attempt, by address. What comes from the store is not replayed."""
     heard: set[int] = field(default_factory=set)
     """The addresses in the answer that reached the client."""
 
