@@ -378,7 +378,9 @@ class Behaviour:
         "Let a send, publish or receive that an SDK retries take effect once. `strict` turns this off.",
     )
     is_strict: bool = setting(
-        False, values.switch(), "Offer only AWS's actions; PeekMessages and the other extensions are disabled."
+        False,
+        values.switch(),
+        "Offer only AWS's actions; `retry_dedup`, PeekMessages and the other extensions are disabled.",
     )
 
 

@@ -304,7 +304,8 @@ REQUESTS = _declare(
 RETRIES = _declare(
     "cqs_retries_recognized_total",
     Kind.COUNTER,
-    "Messages of calls that an SDK repeated, and that took effect once. SendMessage and Publish include batches.",
+    "Messages of calls that an SDK repeated, and that took effect once. Batches are included. "
+    "SendMessage also counts the copies of a publish, but no FIFO messages.",
     labels=("action",),
 )
 REQUEST_SECONDS = _seconds(
