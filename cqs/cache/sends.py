@@ -1,37 +1,43 @@
 """The records by which a cluster recognizes a repeated send (`cqs.coherence.repeated_sends`).
 
-    key                                  record
-    queue (8) │ invocation's key (16)    address (16) │ attempt (1) │ stage (1) │ shard (2) │ origin (16) │ took (2)
+    key      queue (8) │ invocation's key (16)
+    record   size (1) │ address (16) │ attempt (1) │ stage (1) │ shard (2) │ unless both are 0: origin (16) │ took (2)
+
+The keys of a batch differ only in their last byte, so its records are kept together. The rest of the key names the
+call, and that byte with a record is an item.
 
 A record is never changed, and stays true for ever. So it belongs to no shard or incarnation, and any server may have
 it. A server has two tables for all its queues: one for the keys that a repeat has written, and one for all others. A
-table has two generations. When the newer has used its period or its bytes, an empty one replaces the older.
+table has several generations. When the newest has used its period or its bytes, an empty one replaces the oldest.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import IntEnum
 
 import msgspec
 
 from cqs.cache.interface import Entry
-from cqs.invocation import WINDOW_MS
+from cqs.invocation import WINDOW_MS, Invocation
 from cqs.message import Message
 from cqs.sharding.shard import Shard, find_first
 
-_KEY, _RECORD, _KEYED = struct.Struct(">Q16s"), struct.Struct(">16sBBH16sH"), struct.Struct(">Q16s16sBBH16sH")
-KEY_BYTES, RECORD_BYTES, ATTEMPT_AT = _KEY.size, _RECORD.size, 16
+_SHORT_ITEM, _LONG_ITEM = struct.Struct(">BB16sBBH"), struct.Struct(">BB16sBBH16sH")
+_RECORD = struct.Struct(">x16sBBH16sH")
+CALL_BYTES, KEY_BYTES, ATTEMPT_AT = 23, 24, 17
+_SHORT_BYTES, RECORD_BYTES = _SHORT_ITEM.size - 1, _RECORD.size
 TOOK_MS_MAX = 65_535
 RECORDS_MAX = 16
 """The most records of one key in a generation."""
-KEY_COST, RECORD_COST = 96, 48
-"""The bytes of Redis's memory that a key and a record are counted as."""
+CALL_COST, ITEM_COST = 96, 4
+"""The bytes of Redis's memory that a call is counted as, and an item beyond its length."""
 FIRSTS_MS, REPEATS_MS = WINDOW_MS, 3_600_000
 """The periods of the two tables."""
-FIRSTS_DIVISOR, REPEATS_DIVISOR = 10, 40
-"""A generation may use this part of the budget for contents: all four together, a quarter."""
+FIRSTS_GENERATIONS, REPEATS_GENERATIONS = 5, 2
+FIRSTS_DIVISOR, REPEATS_DIVISOR = 25, 40
+"""A generation may use this part of the budget for contents: all together, a quarter."""
 BUDGET_BYTES_MIN = 1_000_000
 """Stands in for a smaller budget."""
 
@@ -63,27 +69,63 @@ class Copy(msgspec.Struct, frozen=True, gc=False, order=True):
 
 
 class SentEntry(Entry, gc=False, kw_only=True):
-    """Holds a new message's entry, with the key and record that its put adds."""
+    """Holds a new message's entry, with the attempt that its put records as stored."""
 
-    record: bytes = b""
+    invocation: Invocation | None = None
 
 
-def encode(shard: Shard, messages: Iterable[Message], stage: Stage, took_ms: int = 0) -> list[bytes]:
+def encode(shard: Shard, messages: Iterable[Message | SentEntry], stage: Stage, took_ms: int = 0) -> list[bytes]:
     """Returns the key and record of each message, or b"" for one without an invocation."""
-    queue, number, pack = find_first(shard).storage_id, shard.number, _KEYED.pack
+    queue, number = find_first(shard).storage_id.to_bytes(8), shard.number
     return [
-        pack(queue, call.key, one.address.to_bytes(16), call.attempt, stage, number, call.origin.to_bytes(16), took_ms)
+        queue + call.key[:-1] + _pack_item(call, one.address, stage, number, took_ms)
         if (call := one.invocation)
         else b""
         for one in messages
     ]
 
 
+def encode_calls(shard: Shard, entries: Iterable[SentEntry]) -> tuple[list[bytes], int | None]:
+    """Returns the calls of a put and their items in turns, and their cost in bytes unless there is a repeat."""
+    calls: dict[bytes, bytes] = {}
+    number, stage, pack, cost, has_repeat = shard.number, Stage.STORED, _SHORT_ITEM.pack, 0, False
+    for one in entries:
+        if (call := one.invocation) is not None:
+            if call.origin or call.attempt > 1:
+                item, has_repeat = _pack_item(call, one.address, stage, number, 0), has_repeat or call.attempt > 1
+            else:
+                item = pack(call.key[15], _SHORT_BYTES, one.address.to_bytes(16), 1, stage, number)
+            name = call.key[:15]
+            calls[name] = calls[name] + item if name in calls else item
+            cost += len(item) + ITEM_COST
+    queue, words = find_first(shard).storage_id.to_bytes(8), []
+    for name, items in calls.items():
+        words += [queue + name, items]
+    return words, None if has_repeat else cost + CALL_COST * len(calls)
+
+
+def _pack_item(call: Invocation, address: int, stage: Stage, shard: int, took_ms: int) -> bytes:
+    fields = address.to_bytes(16), call.attempt, stage, shard
+    if call.origin or took_ms:
+        return _LONG_ITEM.pack(call.key[-1], RECORD_BYTES, *fields, call.origin.to_bytes(16), took_ms)
+    return _SHORT_ITEM.pack(call.key[-1], _SHORT_BYTES, *fields)
+
+
+def split(joined: bytes, prefix_bytes: int = 0) -> Iterator[bytes]:
+    """Yields the records in a text, each with the bytes that stand before it."""
+    start = 0
+    while start < len(joined):
+        end = start + prefix_bytes + max(joined[start + prefix_bytes], _SHORT_BYTES)
+        yield joined[start:end]
+        start = end
+
+
 def decode(records: bytes) -> list[Copy] | None:
     """Returns the copies that one key's records describe, by attempt, each at its last stage. Returns None if there
     are so many that some may have been left out."""
+    unpacked = {_RECORD.unpack(one.ljust(RECORD_BYTES, b"\0")) for one in split(records)}
     found = sorted(
         Copy(attempt, int.from_bytes(address), Stage(stage), shard, int.from_bytes(origin), took_ms)
-        for address, attempt, stage, shard, origin, took_ms in set(_RECORD.iter_unpack(records))
+        for address, attempt, stage, shard, origin, took_ms in unpacked
     )
     return list({one.address: one for one in found}.values()) if len(found) < RECORDS_MAX else None

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import cast
 
 from msgspec.structs import replace
 
@@ -39,22 +38,21 @@ class Entries:
     store: Store
     registry: Registry
 
-    def build_new(self, queue: Queue, messages: Sequence[Message], records: Sequence[bytes] = ()) -> list[Entry]:
-        """Builds the entries of messages that were stored a moment ago and have not been received yet. `records` has
-        one for each message, or none (`cqs.cache.sends`)."""
+    def build_new(self, queue: Queue, messages: Sequence[Message], *, is_send: bool = False) -> list[Entry]:
+        """Builds the entries of messages that were stored a moment ago and have not been received yet. With `is_send`,
+        their put records their invocations (`cqs.cache.sends`)."""
         is_fifo = queue.settings.is_fifo
         newest = self.registry.get_newest(queue) if is_fifo else queue
         entries: list[Entry] = []
         for one in messages:
-            entry = (SentEntry if records else Entry)(
+            entry = (SentEntry if is_send else Entry)(
                 address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one
             )
+            if type(entry) is SentEntry:
+                entry.invocation = one.invocation
             if (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(newest, one.sent_ms, one.visible_ms)):
                 entry.state, entry.visible_ms = State.DELAYED, until_ms
             entries.append(entry)
-        if records:
-            for sent, record in zip(cast("list[SentEntry]", entries), records, strict=True):
-                sent.record = record
         return entries
 
     async def load(self, queue: Queue, addresses: Sequence[int]) -> list[Entry]:

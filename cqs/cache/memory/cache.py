@@ -116,7 +116,7 @@ class MemoryCache:
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         if entries and type(entries[0]) is SentEntry:
-            self._sends.add_entries(entries, self._clock.now_ms())
+            self._sends.add_entries(shard, entries, self._clock.now_ms())
         held = self._shards.get(shard)
         if held is None or epoch not in (None, held.epoch):
             return Residency.ABSENT

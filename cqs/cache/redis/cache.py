@@ -11,14 +11,15 @@ from page to page, so a filler that dies leaves it absent.
 from __future__ import annotations
 
 import random
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from typing import Any, TypeVar, cast
 
 from msgspec.structs import replace
 
-from cqs.cache import paths
+from cqs.cache import paths, sends
 from cqs.cache.interface import (
     BROWSED_MAX,
     CONTENT_BYTES_MAX,
@@ -49,7 +50,7 @@ from cqs.cache.redis.retries import Retries
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
-from cqs.cache.sends import BUDGET_BYTES_MIN, SentEntry
+from cqs.cache.sends import BUDGET_BYTES_MIN, CALL_BYTES, KEY_BYTES, SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
@@ -141,8 +142,10 @@ class RedisCache:
             limits = window, self.server.capacity or 0
             words = self._entry_words(shard, page)
             if page and type(page[0]) is SentEntry:
-                keyed = b"".join([one.record for one in cast("Sequence[SentEntry]", page)])
-                words += (keyed, b"%d" % max(BUDGET_BYTES_MIN, self.server.content_bytes_max)) if keyed else ()
+                calls, cost = sends.encode_calls(shard, cast("Sequence[SentEntry]", page))
+                if calls:
+                    budget = max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
+                    words += (*calls, b"%d" % len(calls), b"%d" % cost if cost else b"", b"%d" % budget)
             residency = await self._free(_PUT, shard, len(page), fence, *limits, *words)
             self.server.add_entries(len(page))
         return codec.RESIDENCY[cast(bytes, residency)]
@@ -384,8 +387,15 @@ class RedisCache:
     ) -> list[bytes]:
         found: list[bytes] = []
         for page in filter(None, _pages(keyed)):
-            words = b"".join(page), int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
-            found += cast("list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words))
+            calls, records = defaultdict[bytes, bytes](bytes), defaultdict[bytes, bytes](bytes)
+            for one in page:
+                calls[one[:CALL_BYTES]] += one[CALL_BYTES:]
+            words = int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max), *chain(*calls.items())
+            reply = cast("list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words))
+            for call, items in zip(calls, reply, strict=True):
+                for item in sends.split(items, 1):
+                    records[call + item[:1]] += item[1:]
+            found += [records[one[:KEY_BYTES]] for one in page]
         return found
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:

@@ -5,7 +5,7 @@
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
     cqs:receives   cqs:receives:old                 what recent receives have taken, see `scripts/attempts.lua`
     cqs:calls                                       a counter for each node, see `call_counter`
-    cqs:sends:<0|1>   cqs:repeats:<0|1>             recent sends to all queues, see `cqs.cache.sends`
+    cqs:sends:<0-4>   cqs:repeats:<0|1>             recent sends to all queues, see `cqs.cache.sends`
     cqs:expiries   cqs:vesting[:<id>]:swept         on a server that may evict keys, see `expiry`
 
 The term is a number that changes whenever the shard moves to another server. The vesting index orders shards by their
@@ -35,7 +35,7 @@ OWNER, GUEST = b"cqs:owner", b"cqs:guest:"
 EXPIRIES, SWEPT_VESTING = b"cqs:expiries", b"cqs:vesting:swept"
 CALLS = b"cqs:calls"
 RECEIVES = b"cqs:receives", b"cqs:receives:old"
-SENDS = (b"cqs:sends:0", b"cqs:sends:1", b"cqs:repeats:0", b"cqs:repeats:1")
+SENDS = (*(b"cqs:sends:%d" % age for age in range(5)), b"cqs:repeats:0", b"cqs:repeats:1")
 SERVER_KEYS = (VESTING, NUMBER, LIFE, ORIGIN, OWNER, CALLS, EXPIRIES, SWEPT_VESTING, *RECEIVES, *SENDS)
 """The keys that exist once on each server, and belong to no shard."""
 NEWS = b"cqs:news"

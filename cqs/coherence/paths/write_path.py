@@ -20,7 +20,6 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import cast
 
-from cqs.cache import sends
 from cqs.cache.interface import Entry
 from cqs.cache.sends import Stage
 from cqs.clock import Clock
@@ -126,7 +125,7 @@ class WritePath:
             if stored:
                 self.listener.sent(queue, stored)
             self.intents.end(opened)
-        entries = self.entries.build_new(queue, messages, sends.encode(shard_of(queue), messages, Stage.STORED))
+        entries = self.entries.build_new(queue, messages, is_send=True)
         is_ready = await self.updates.put(queue, entries, epoch)
         if not is_ready or epoch.epoch == UNKNOWN:
             await self.repeats.record(queue, messages, Stage.STORED)

@@ -8,14 +8,13 @@ from cqs.invocation import WINDOW_MS, Invocation
 from cqs.message import Message
 
 
-def build(bench, address, call=1, attempt=1, stage=Stage.STORED) -> SentEntry:
+def build(bench, address, call=1, attempt=1) -> SentEntry:
     message = Message(address, "m", bench.now_ms(), invocation=Invocation(call.to_bytes(16), attempt, 7))
-    (record,) = sends.encode(bench.shard, [message], stage)
-    return SentEntry(address=address, sent_ms=message.sent_ms, message=message, record=record)
+    return SentEntry(address=address, sent_ms=message.sent_ms, message=message, invocation=message.invocation)
 
 
-async def record(bench, *entries, is_write=True):
-    found = await bench.cache.record_sends(bench.shard, [one.record for one in entries], is_write)
+async def record(bench, *entries, is_write=True, stage=Stage.STORED):
+    found = await bench.cache.record_sends(bench.shard, sends.encode(bench.shard, entries, stage), is_write)
     return list(map(sends.decode, found))
 
 
@@ -30,7 +29,7 @@ class SendRules:
         assert await look(absent, 2) == []
 
     async def test_only_an_overtaken_attempt_is_put_without_content(self, standard) -> None:
-        await record(standard, build(standard, 6, attempt=2, stage=Stage.REPLACING))
+        await record(standard, build(standard, 6, attempt=2), stage=Stage.REPLACING)
         entries = [build(standard, 5), build(standard, 6, attempt=2), build(standard, 7, call=2)]
         await standard.cache.put(standard.shard, entries)
         assert [bool(one.message) for one in (await standard.take(3)).received] == [False, True, True]
@@ -47,7 +46,7 @@ class SendRules:
         assert await look(standard, 3)
 
     async def test_records_of_a_constant_key_are_bounded(self, standard) -> None:
-        keyed = [build(standard, address).record for address in range(1, 40)]
+        keyed = sends.encode(standard.shard, [build(standard, address) for address in range(1, 40)], Stage.STORED)
         found = await standard.cache.record_sends(standard.shard, keyed, True)
         assert len(found[0]) == sends.RECORDS_MAX * sends.RECORD_BYTES
         assert await look(standard) is None

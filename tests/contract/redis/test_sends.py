@@ -15,6 +15,7 @@ from cqs.invocation import Invocation
 from cqs.message import Message
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
+from tests.contract.redis.world import cache_on
 from tests.needs import needs
 from tests.redis_server import server_at
 
@@ -51,3 +52,28 @@ async def test_oldest_records_of_all_queues_go_first(redis_process, policy) -> N
             admin.config_set("maxmemory-policy", "noeviction")
             admin.config_set("maxmemory", 0)
             admin.flushall()
+
+
+async def test_puts_of_batches_record_what_the_memory_cache_does(own) -> None:
+    clock, rng, shard = ManualClock(), random.Random(1), Shard(1)
+    memory, names, keyed = MemoryCache(clock, rng, sends.BUDGET_BYTES_MIN), [bytes(16)], []
+    async with cache_on(server_at(own, budget_bytes=sends.BUDGET_BYTES_MIN), clock) as real:
+        with redis.Redis(unix_socket_path=own.path) as admin:
+            for step in range(400):
+                clock.advance_ms(sends.FIRSTS_MS if step == 350 else 1)
+                entries = []
+                for _ in range(rng.randint(1, 5)):
+                    names.append(rng.choice(names[-50:]) if rng.random() < 0.05 else rng.randbytes(16))
+                    attempt, origin = 1 + (rng.random() < 0.05), rng.choice([0, 0, 7])
+                    for index in range(rng.choice([1, 3, 10])):
+                        call = Invocation(names[-1][:-1] + bytes([index]), attempt, origin)
+                        entries.append(sends.SentEntry(address=rng.getrandbits(120), sent_ms=0, invocation=call))
+                keyed += sends.encode(shard, entries, sends.Stage.STORED)
+                for cache in (real, memory):
+                    await cache.put(shard, entries)
+            assert sum(admin.memory_usage(key, samples=0) or 0 for key in keys.SENDS) <= sends.BUDGET_BYTES_MIN / 4
+        found = await real.record_sends(shard, keyed, False)
+
+    assert found == await memory.record_sends(shard, keyed, False)
+    assert all(found[-2_000:])
+    assert not all(found)

@@ -1,8 +1,8 @@
 -- The recent receives of SDKs, on all shards of the server. cqs/cache/memory/attempts.py explains the rules.
 --
 --   cqs:receives      hash  an invocation's key -> a byte each for holder, newest and outstanding, "ends_ms ", and
---                           tickets as in take.lua; begun -> when this hash began; bytes -> about how large it is
---   cqs:receives:old  hash  the previous one
+--                           tickets as in take.lua
+--   cqs:receives:old  hash  the previous generation, see generations.lua
 --
 -- A hash lasts five minutes, or until it has half of the bytes that both may have.
 
@@ -20,17 +20,7 @@ local function write_call(key, kept, begun, bytes, bytes_max)
   if begun and now - begun < WINDOW_MS and 2 * (bytes + size) <= tonumber(bytes_max) then
     return call('HSET', RECEIVES, key, kept, 'bytes', string.format('%d', bytes + size))
   end
-  call('UNLINK', OLD_RECEIVES)
-  if begun then
-    call('RENAME', RECEIVES, OLD_RECEIVES)
-  end
-  call('HSET', RECEIVES, key, kept, 'bytes', size, 'begun', now_text)
-  for name, ms in pairs({ [RECEIVES] = 2 * WINDOW_MS, [OLD_RECEIVES] = begun and WINDOW_MS or nil }) do
-    if #RUN > 16 then -- see swept.lua
-      -- include: expiries
-      schedule_removal(name, ms)
-    else
-      call('PEXPIRE', name, ms)
-    end
-  end
+  -- include: generations
+  begin_generation({ RECEIVES, OLD_RECEIVES }, 2 * WINDOW_MS)
+  call('HSET', RECEIVES, key, kept, 'bytes', size)
 end

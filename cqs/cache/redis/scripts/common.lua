@@ -36,7 +36,7 @@
 -- Each run builds all functions that it passes, which costs more than its commands. So scripts include what only some
 -- shards need where they meet one, and the hot ones begin with a fast path, see fast.lua.
 
-local call = redis.call
+local call, ARGV, unpack = redis.call, ARGV, unpack
 local BLANK = ' '
 local NEVER = 9007199254740991
 local RECEIVES_BEFORE_BACK = 3
@@ -46,11 +46,11 @@ local CHECK_MS = 1000
 local REPLAYS_TURN_MS = 30000
 local SWEEP_EVERY_MS = 16
 local BACK, STEP = 4611686018427387904, 1024 -- turns of FIFO groups, see fifo.lua
-local VESTING, RUN, KEEP = KEYS[#KEYS], ARGV[2], tonumber(ARGV[3])
+local VESTING, RUN, KEEP = KEYS[#KEYS], ARGV[2], ARGV[3] + 0
 
 local now_text = ARGV[1]
 if now_text == '' then
   local time = call('TIME')
   now_text = time[1] .. string.sub('00000' .. time[2], -6, -4)
 end
-local now = tonumber(now_text)
+local now = now_text + 0 -- tonumber would parse it twice.

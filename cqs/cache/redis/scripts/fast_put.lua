@@ -5,16 +5,22 @@ if (ARGV[5] ~= '' and ARGV[5] ~= state[1]) or ARGV[7] ~= '0' or (state[3] and no
   return nil
 end
 local META, count, sent_min = BASE .. 'meta', (#ARGV - 7) / 4, vesting - retention
-if count == 0 or (ARGV[6] ~= '0' and call('HLEN', META) - 1 + count > tonumber(ARGV[6])) then
+if count == 0 or (ARGV[6] ~= '0' and call('HLEN', META) - 1 + count > ARGV[6] + 0) then
   return nil
 end
 
 local addresses, metas, bodies, is_seen = { nil }, { nil, nil }, { nil, nil }, {}
 local groups, members, ages, top = is_fifo and { nil }, is_fifo and { nil, nil }, is_fifo and { nil, nil }, ''
+local parsed, sent, sequence, group
 for i = 1, count do
   local address, standing, meta, body = unpack(ARGV, 4 * i + 4, 4 * i + 7)
-  local sent, sequence, group = string.match(meta, '^(%d+) (%d+) (.*)$')
-  if standing ~= '0' or is_seen[address] or tonumber(sent) < sent_min then
+  if meta ~= parsed then
+    parsed, sent, sequence, group = meta, string.match(meta, '^(%d+) (%d+) (.*)$')
+    if sent - sent_min < 0 then
+      return nil
+    end
+  end
+  if standing ~= '0' or is_seen[address] then
     return nil
   end
   if is_fifo and sequence > top then
@@ -27,8 +33,8 @@ for i = 1, count do
   addresses[i], is_seen[address] = address, true
   metas[2 * i - 1], metas[2 * i] = address, meta
   if body ~= '' then
-    bodies[#bodies + 1] = address
-    bodies[#bodies + 1] = body
+    local at = #bodies
+    bodies[at + 1], bodies[at + 2] = address, body
   end
 end
 local known, removed = call('HMGET', META, unpack(addresses)), call('ZMSCORE', BASE .. 'tomb', unpack(addresses))

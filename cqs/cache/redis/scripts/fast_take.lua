@@ -3,7 +3,7 @@
 -- Their leases end no sooner than the shard has work anyway.
 
 local COUNT_MAX = 500
-local count_max, request, replay, slot = tonumber(ARGV[5]), ARGV[10], ARGV[11], ARGV[12]
+local count_max, request, replay, slot = ARGV[5] + 0, ARGV[10], ARGV[11], ARGV[12]
 if delayed ~= '0' or ARGV[6] == '0' or ARGV[7] ~= retention or slot == '' or ARGV[14] ~= '0' then
   return nil
 end
@@ -11,7 +11,7 @@ if ARGV[16] and ARGV[16] ~= '1' then
   return nil
 end
 local in_flight = call('ZCARD', BASE .. 'due') - 1
-if count_max < 1 or count_max > COUNT_MAX or in_flight + count_max > tonumber(ARGV[9]) then
+if count_max < 1 or count_max > COUNT_MAX or in_flight + count_max > ARGV[9] + 0 then
   return nil
 end
 
@@ -33,7 +33,7 @@ if is_fifo then
     end
   end
 else
-  addresses = call('LRANGE', BASE .. 'list', '0', count_max - 1)
+  addresses = call('LRANGE', BASE .. 'list', '0', string.format('%d', count_max - 1))
 end
 local count = #addresses
 
@@ -41,7 +41,7 @@ local count = #addresses
 if count > 0 or in_flight > 0 then
   local found = call('HMGET', BASE .. 'replays', slot, BLANK)
   local age = now - (tonumber(found[2] or '') or 0)
-  local kept = found[1] or (in_flight > 0 and age < tonumber(replay) and call('HGET', BASE .. 'replayed', slot))
+  local kept = found[1] or (in_flight > 0 and age < replay + 0 and call('HGET', BASE .. 'replayed', slot))
   if (kept and string.match(kept, '^%S+') == request) or (count > 0 and age >= REPLAYS_TURN_MS) then
     return nil
   end
@@ -55,14 +55,17 @@ if count == 0 then
 end
 
 local ends, expired, is_seen = now + ARGV[6], now - retention, {}
-if ends < tonumber(vesting) then
+if ends < vesting + 0 then
   return nil
 end
 -- An item with a place is no address, so it has no meta.
 local metas = call('HMGET', BASE .. 'meta', unpack(addresses))
 local earlier = call('HMGET', BASE .. 'hidden', unpack(addresses))
 for i = 1, count do
-  if not metas[i] or earlier[i] or is_seen[addresses[i]] or tonumber(string.match(metas[i], '^%d+')) <= expired then
+  if not metas[i] or earlier[i] or is_seen[addresses[i]] then
+    return nil
+  end
+  if metas[i] ~= metas[i - 1] and string.match(metas[i], '^%d+') - expired <= 0 then
     return nil
   end
   is_seen[addresses[i]] = true
@@ -81,17 +84,23 @@ if is_fifo then
 else
   call('LPOP', BASE .. 'list', ARGV[5])
 end
-local last_number = call('HINCRBY', STATE, 'number', count) - count
+local last_number = call('HINCRBY', STATE, 'number', string.format('%d', count)) - count
 local bodies = call('HMGET', BASE .. 'body', unpack(addresses))
 local ends_text, leases, dues, words = tostring(ends), { nil, nil }, { nil, nil }, { now, nil, nil, nil, nil }
 local answer = { request .. ' ' .. now_text .. ' ' .. now + replay .. ' ', nil }
+local lease_end, tens, zeros = ' 1 ' .. now_text .. ' 0 0', nil, nil
 for i = 1, count do
-  local address, number = addresses[i], string.format('%.0f', last_number + i)
-  local lease = ends_text .. ' ' .. number .. ' 1 ' .. now_text .. ' 0 0'
+  local digit = (last_number + i) % 10 -- Only every tenth number is formatted.
+  if digit == 0 or not tens then
+    tens = string.sub(string.format('%.0f', last_number + i), 1, -2)
+    zeros = string.sub('000000000000000', #tens + 1)
+  end
+  local address, ones = addresses[i], string.char(48 + digit)
+  local lease = ends_text .. ' ' .. tens .. ones .. lease_end
   leases[2 * i - 1], leases[2 * i] = address, lease
   dues[2 * i - 1], dues[2 * i] = ends_text, address
   words[4 * i - 2], words[4 * i - 1], words[4 * i], words[4 * i + 1] = address, metas[i], lease, bodies[i]
-  answer[i + 1] = address .. string.rep('0', 16 - #number) .. number
+  answer[i + 1] = address .. zeros .. tens .. ones
 end
 call('HSET', BASE .. 'hidden', unpack(leases))
 call('ZADD', BASE .. 'due', unpack(dues))

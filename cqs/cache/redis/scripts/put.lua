@@ -3,19 +3,10 @@
 -- takes get higher numbers than all leases passed in.
 -- Keys: state, meta, hidden, due, body, tomb (read), the line's, cqs:vesting.
 -- ARGV: epoch ('' = any), window (0 = none), capacity (0 = none), then messages, see entries.lua. Returns the
--- residency a|i|r; also a when the shard has another epoch. Two more arguments may follow: the keys and records of
--- the messages' sends, and the budget for contents, see sends.lua.
+-- residency a|i|r; also a when the shard has another epoch. The messages' sends may follow, see put_sends.lua.
 
-if #ARGV % 4 == 1 then
-  -- include: sends
-  local budget = table.remove(ARGV)
-  local keys, records = split_sends(table.remove(ARGV))
-  local overtaken = add_sends(keys, records, budget)
-  for i = 8, overtaken and #ARGV or 0, 4 do
-    if overtaken[ARGV[i]] then
-      ARGV[i + 3] = ''
-    end
-  end
+if #ARGV % 2 == 0 then
+  -- include: put_sends
 end
 
 local state = call('HMGET', KEYS[1], 'epoch', 'top', 'bare', 'core')

@@ -1,15 +1,13 @@
 -- include: common sends
--- Adds records of sends, or only looks their keys up.
+-- Adds records of sends, or only looks their calls up.
 -- Keys: those of sends.lua.
--- ARGV: keys and records in turns, whether to add them 0|1, the budget for contents. Returns all records of each key.
+-- ARGV: whether to add them 0|1, the budget for contents, calls and their items in turns. Returns all items of each call.
 
-if ARGV[6] == '1' then
-  local keys, records = split_sends(ARGV[5])
-  add_sends(keys, records, ARGV[7])
+local calls, found = {}, {}
+for i = 7, #ARGV, 2 do
+  calls[#calls + 1], found[#found + 1] = ARGV[i], ''
 end
-local keys, reply = split_sends(ARGV[5]), {}
-local found = read_sends(FIRSTS, keys, read_sends(REPEATS, keys, {}))
-for i, key in ipairs(keys) do
-  reply[i] = found[key] or ''
+if ARGV[5] == '1' then
+  add_sends(calls, 7, ARGV[6])
 end
-return reply
+return read_sends(FIRSTS, calls, read_sends(REPEATS, calls, found))
