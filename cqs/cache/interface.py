@@ -174,6 +174,8 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """The receive has deleted the message (`cqs.coherence.paths.pop_path`); never set by a cache."""
     replaced_number: int = 0
     """The receive number of the lease that a retry has taken over from an earlier attempt, or 0."""
+    is_recorded: bool = False
+    """It lacks its content only for want of room: its put has recorded its send, and has met no later attempt."""
 
     @property
     def ticket(self) -> Ticket:

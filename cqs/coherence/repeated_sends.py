@@ -114,6 +114,8 @@ class RepeatedSends:
     async def filter_needed(self, queue: Queue, taken: list[Received], read: Sequence[Message]) -> list[Received]:
         """Discards the second copies among the messages that a receive has `read` from the store, and returns the rest
         of what it has taken. Never raises."""
+        recorded = {one.address for one in taken if one.is_recorded}
+        read = [one for one in read if one.address not in recorded]
         gone = await self.discard_unneeded(queue, read, self.clock.now_ms() - WINDOW_MS)
         return [one for one in taken if one.address not in gone] if gone else taken
 

@@ -26,6 +26,7 @@ from cqs.cache.memory.fifo import FifoReadyQueue
 from cqs.cache.memory.order import ReadyQueue
 from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
+from cqs.cache.sends import SentEntry
 from cqs.sharding.shard import Shard
 
 _SLACK = 1_024
@@ -334,4 +335,5 @@ def to_received(entry: Entry, received_ms: int) -> Received:
         receive_number=entry.receive_number,
         received_ms=received_ms,
         hidden_until_ms=entry.visible_ms,
+        is_recorded=entry.message is None and type(entry) is SentEntry and entry.invocation is not None,
     )

@@ -76,5 +76,5 @@ class SendRecords:
         for entry, own in zip(sent, keyed, strict=True):
             attempts = [record[ATTEMPT_AT] for record in self._repeats.read(own[:KEY_BYTES], now_ms)]
             if 0 < len(attempts) < sends.RECORDS_MAX and max(attempts) > own[KEY_BYTES + ATTEMPT_AT]:
-                entry.message = None
+                entry.message = entry.invocation = None
         self.add(keyed, now_ms)

@@ -6,19 +6,21 @@
     lease      "ends_ms number count first_ms place mark"  ends_ms 0 = not in flight
     content    a Message without its address, as MessagePack
 
-Bodies are copied as they are, never escaped or parsed.
+Bodies are copied as they are, never escaped or parsed. A leading zero in a meta stands for `Received.is_recorded`;
+nodes of 0.7.0 read it as part of the number.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import cast
+from typing import Any, cast
 
 import msgspec
 
 from cqs.cache.interface import REOFFERED_MAX, Entry, Received, Residency, State, Ticket
 from cqs.cache.overflow import Notes, Overflow
 from cqs.cache.paths import encode_tenant
+from cqs.cache.sends import SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.message import Attribute, Message
 from cqs.pool import Pool
@@ -103,8 +105,10 @@ def decode_message(address: int, word: bytes) -> Message:
 
 def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
     """Encodes an entry, as `put.lua` and `fill.lua` expect it."""
-    sequence = b"%020d" % entry.sequence if is_fifo else b"%d" % entry.sequence
-    meta = b"%d %b %b" % (entry.sent_ms, sequence, entry.group.encode() if entry.group else b"")
+    group = entry.group.encode() if entry.group else b""
+    meta = (b"%d %020d %b" if is_fifo else b"%d %d %b") % (entry.sent_ms, entry.sequence, group)
+    if not content and type(entry) is SentEntry and entry.invocation:
+        meta = b"0" + meta
     standing = _NEVER_RECEIVED
     if entry.visible_ms or entry.receive_count or entry.receive_number:
         standing = b"%d %d %d %d %d" % (
@@ -169,8 +173,8 @@ def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
 def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Received]:
     """Decodes the messages in the answer of `take.lua`: address, meta, lease and content of each."""
     received: list[Received] = []
-    for at in range(0, len(words), 4):
-        word, meta, lease, content = cast("tuple[bytes, bytes, bytes, bytes | None]", words[at : at + 4])
+    each = iter(cast("Sequence[Any]", words))
+    for word, meta, lease, content in zip(each, each, each, each, strict=True):
         sent, sequence, group = meta.split(b" ", 2)
         ends, number, count, first, _ = lease.split(b" ", 4)
         address = int.from_bytes(word, "big")
@@ -186,6 +190,7 @@ def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Rec
                 receive_number=int(number),
                 received_ms=received_ms,
                 hidden_until_ms=int(ends) or received_ms,
+                is_recorded=content is None and sent.startswith(b"0") and sent != b"0",
             )
         )
     return received

@@ -35,6 +35,16 @@ class SendRules:
         assert [bool(one.message) for one in (await standard.take(3)).received] == [False, True, True]
         assert [one.stage for one in await look(standard)] == [Stage.STORED, Stage.REPLACING]
 
+    async def test_take_tells_which_messages_without_content_need_no_look_at_the_records(self, standard) -> None:
+        await record(standard, build(standard, 9, attempt=2), stage=Stage.REPLACING)
+        entries = [build(standard, 5), build(standard, 6, call=2), SentEntry(address=7, sent_ms=standard.now_ms())]
+        for entry in entries:
+            entry.message = None
+        await standard.cache.put(standard.shard, entries)
+        received = (await standard.take(3)).received
+        assert [one.is_recorded for one in received] == [False, True, False]
+        assert [one.sent_ms for one in received] == [one.sent_ms for one in entries]
+
     async def test_send_is_known_for_the_window_and_a_repeat_for_longer(self, standard) -> None:
         await record(standard, build(standard, 1, call=3, attempt=2), build(standard, 2, call=2))
         await standard.advance(WINDOW_MS - 1)

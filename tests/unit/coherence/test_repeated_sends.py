@@ -36,10 +36,10 @@ async def site(request):
     return SimpleNamespace(town=town, a=a, b=b, queue=queue)
 
 
-async def attempt(site, number, **options):
+async def attempt(site, number, body="m", **options):
     """Odd attempts go through node a, even ones through b, each as another producer."""
     site.town.clock.advance_ms(5)
-    given = MessageInput("m", invocation=Invocation(KEY, number, number), **options)
+    given = MessageInput(body, invocation=Invocation(KEY, number, number), **options)
     return await send((site.a if number % 2 else site.b).engine, site.queue, given, "sender", str(number))
 
 
@@ -96,10 +96,11 @@ async def test_retry_after_the_delete_gets_the_first_id_without_the_store(site):
     assert (second.message_id, second.md5_of_body, second.origin) == (first.message_id, first.md5_of_body, 1)
 
 
-async def test_first_attempt_and_its_receive_make_no_further_call(site):
+@pytest.mark.parametrize("size", [1, 100_000])
+async def test_first_attempt_and_its_receive_make_no_further_call(site, size):
     for server in site.town.servers.values():
         server.fail("record_sends", AssertionError())
-    await attempt(site, 1)
+    await attempt(site, 1, "m" * size)
     assert await count_delivered(site) == 1
 
 

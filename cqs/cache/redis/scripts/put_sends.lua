@@ -31,7 +31,7 @@ else
   local overtaken = add_sends(calls, first, budget)
   for i = 8, first - 1, 4 do
     if overtaken[ARGV[i]] then
-      ARGV[i + 3] = ''
+      ARGV[i + 2], ARGV[i + 3] = string.gsub(ARGV[i + 2], '^0(%d)', '%1'), '' -- see codec.py
     end
   end
 end
