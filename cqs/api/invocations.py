@@ -16,7 +16,7 @@ from functools import lru_cache
 import msgspec
 
 from cqs.api.request import Head, Request
-from cqs.digests import new_md5, raw_of_body
+from cqs.digests import new_md5
 from cqs.identity import Caller
 from cqs.invocation import ATTEMPT_MAX, Invocation
 from cqs.shapes.batches import SendMessageBatchRequestEntry
@@ -81,7 +81,9 @@ def identify_messages(
                 entry.message_deduplication_id,
                 entry.message_group_id,
             )
-            contents.append((raw_of_body(entry.message_body), options))
+            of_body = new_md5()
+            of_body.update(entry.message_body.encode())
+            contents.append((of_body.digest(), options))
         digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
     except UnicodeEncodeError:
         return None

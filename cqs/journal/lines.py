@@ -106,8 +106,9 @@ def _encode_values(layout: Sequence[str], values: list[Any]) -> Iterator[bytes]:
     if any(attributes := columns.pop("attributes", ())):
         columns |= _of_attributes([one or {} for one in attributes])
     if any(invocations := columns.pop("invocation", ())):
-        columns["invocation"] = [int.from_bytes(one[0]) % _HASH_PRIME if one else 0 for one in invocations]
-        columns["attempt"] = [one[1] if one else 1 for one in invocations]
+        keys = [one[0] if type(one) is tuple else one for one in invocations]
+        columns["invocation"] = [int.from_bytes(key) % _HASH_PRIME if key else 0 for key in keys]
+        columns["attempt"] = [one[1] if type(one) is tuple else 1 for one in invocations]
     yield encode_members(shortened(columns))
 
 

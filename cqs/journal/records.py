@@ -31,7 +31,8 @@ PLACE = ("account", "queue", "uid", "generation", "is_fifo", "is_pool", "is_sing
 """The fields of a Place, which is a queue or one of its shards."""
 NOWHERE: Place = "", "", 0, 0, False, False, False, 0
 Record = tuple[str, int, Any, Any, list[Any] | tuple[Any, ...]]
-PlainInvocation = tuple[bytes, int]
+PlainInvocation = bytes | tuple[bytes, int]
+"""A key, with the attempt's number unless that is 1."""
 Orphan = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
 """The fields of a `cqs.intent.Intent` that are needed to settle it."""
 PlainIntent = tuple[*Orphan, *tuple[PlainInvocation | None, ...]]

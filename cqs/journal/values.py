@@ -58,7 +58,9 @@ def flatten_intent(intent: Intent) -> PlainIntent:
     plain = str(intent.write), place, [*intent.addresses], intent.begun_ms, target, to_addresses, message_ids
     if not any(intent.invocations):
         return plain
-    invocations = tuple([None if one is None else (one.key, one.attempt) for one in intent.invocations])
+    invocations = tuple(
+        [one and (one.key if one.attempt == 1 else (one.key, one.attempt)) for one in intent.invocations]
+    )
     return plain + invocations  # type: ignore[return-value]
 
 
@@ -82,7 +84,7 @@ def flatten_sends(queue: Queue, messages: Sequence[Message], has_digests: bool) 
                 more["attribute_bytes"] = measure_attributes(given)
         if (invocation := one.invocation) is not None:
             more = more or {}
-            more["invocation"] = invocation.key, invocation.attempt
+            more["invocation"] = invocation.key if invocation.attempt == 1 else (invocation.key, invocation.attempt)
         body = one.body
         size = len(body) if body.isascii() else len(body.encode(errors="replace"))
         values += one.address, (one.md5 or _hash(body)) if has_digests else b"", size, more

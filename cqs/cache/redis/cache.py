@@ -158,7 +158,7 @@ class RedisCache:
         is_grouped, calls = shard.is_fifo or request.pool_version, request.invocations
         if is_grouped or request.request_id or not request.visibility_ms or request.retry:
             return await self._take(shard, request, request.count_max, calls)
-        key = shard, replace(request, invocations=()), len(calls)
+        key = shard, replace(request, invocations=()) if calls else request, len(calls)
         wanted = [calls] * request.count_max
         taken, start = await self._coalescer.call(key, wanted, partial(self._take_all, shard, request))
         if not start and len(taken.received) <= request.count_max:

@@ -52,7 +52,8 @@ def write_timestamp(address: int) -> int:
 
 def remaining_ttl_s(address: int, now_ms: int) -> int:
     """Returns the seconds until the address is TTL_S_MAX old."""
-    return max(TTL_S_MIN, min(TTL_S_MAX, TTL_S_MAX - (now_ms - ids.ms_of(address)) // 1_000))
+    age_s = (now_ms - ids.ms_of(address)) // 1_000
+    return max(TTL_S_MIN, TTL_S_MAX - age_s) if age_s > 0 else TTL_S_MAX
 
 
 def by_row(addresses: Iterable[int]) -> dict[int, list[int]]:

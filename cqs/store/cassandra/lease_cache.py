@@ -54,9 +54,10 @@ class LeaseCache:
         left_over: list[Lease] = []
         for lease in leases:
             minute = self._minute_of.get(lease.address)
-            if minute is not None and self._minutes[minute][lease.address][1].receive_number > lease.receive_number:
-                continue
-            self.forget([lease.address])
+            if minute is not None:
+                if self._minutes[minute][lease.address][1].receive_number > lease.receive_number:
+                    continue
+                self.forget([lease.address])
             if lease.hidden_until_ms <= now_ms:
                 continue
             if len(self._minute_of) >= KEPT_MAX:

@@ -21,6 +21,7 @@ from cqs.pool import unpack_digest
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
+    INCARNATION_MASK,
     by_row,
     join_address,
     remaining_ttl_s,
@@ -42,6 +43,9 @@ DELETE_AGE_MS_MAX = 60_000
 """The maximum age of a delete's timestamp. A ring may refuse old timestamps, and any after the insert's has the same
 effect."""
 _log = structlog.get_logger("cqs.store")
+
+_META_AND_BODY = slice(9, 11)
+"""Their place among the values of an insert."""
 
 
 class Messages:
@@ -68,7 +72,7 @@ class Messages:
             row = ids.row_of(message.address)
             lane, weight = writes.setdefault(row, []), weights.setdefault(row, [])
             lane.append(_insert(storage_id, row, message, now_ms))
-            weight.append(cql.count_bytes(lane[-1].values))
+            weight.append(cql.count_bytes(lane[-1].values[_META_AND_BODY]))
             if confirmed_s:
                 place = (storage_id, row, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
@@ -163,14 +167,15 @@ def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
     try:
         # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
         call = None if message.sequence and unpack_digest(message.sequence) else message.invocation
-        _, _, _, sequence, sent_ms, visible_ms, group, checksum, meta, body = rows.encode(storage_id, message, call)
+        at, _, _, sequence, sent_ms, visible_ms, group, checksum, meta, body = rows.encode(storage_id, message, call)
     except UnicodeEncodeError as error:
         raise StoreUnavailable(f"A text is not valid Unicode: {error.reason}. Nothing was written.") from error
     address = message.address
     values = (
         storage_id,
         row,
-        *split_address(address),
+        at,
+        address & INCARNATION_MASK,
         UNSET if sent_ms is None else sent_ms,
         visible_ms or UNSET,
         UNSET if group is None else group,

@@ -60,6 +60,7 @@ _PACKS: dict[str, Callable[[Any], bytes]] = {
     "blob": _blob,
     "varchar": lambda text: _blob(text.encode()),
 }
+_INTEGERS = {"smallint": "h", "int": "i", "bigint": "q"}
 Unpackable = (struct.error, TypeError, ValueError, AttributeError)
 """What is raised for values that do not fit their columns."""
 
@@ -80,7 +81,7 @@ class Request(NamedTuple):
 class Packer:
     """Encodes the values of one prepared statement. Its methods raise one of `Unpackable`."""
 
-    __slots__ = ("_count", "_key_places", "_packs", "id")
+    __slots__ = ("_count", "_key_places", "_pack_integers", "_packs", "_sizes", "id")
 
     def __init__(self, prepared: Any) -> None:
         """`prepared`: the driver's PreparedStatement, with a partition key of several columns. Raises KeyError for a
@@ -90,9 +91,19 @@ class Packer:
         self._count = _short(len(self._packs))
         self._key_places: Sequence[int] = prepared.routing_key_indexes
         assert len(self._key_places) > 1
+        codes = [_INTEGERS.get(column.type.typename, "") for column in prepared.column_metadata]
+        self._pack_integers = struct.Struct(">i" + "i".join(codes)).pack if all(codes) else None
+        self._sizes: list[object] = [word for code in codes for word in (struct.calcsize(">" + code), None)]
 
     def values(self, values: Sequence[object]) -> bytes:
-        """Returns the bound values as the protocol encodes them."""
+        """Returns the bound values as the protocol encodes them. Those of leases and deletes are packed at once."""
+        if self._pack_integers is not None:
+            words = self._sizes.copy()
+            words[1::2] = values
+            try:
+                return self._count + self._pack_integers(*words)
+            except struct.error:
+                pass  # One may be null or unset.
         pairs = zip(self._packs, values, strict=True)
         return self._count + b"".join(
             [_UNSET if value is UNSET else _NULL if value is None else pack(value) for pack, value in pairs]

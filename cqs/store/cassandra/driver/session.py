@@ -20,7 +20,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from typing import Any, NamedTuple
 
 from cassandra import OperationTimedOut, ReadTimeout, WriteTimeout
@@ -67,7 +67,7 @@ class _Answer(NamedTuple):
 
 
 def _is_large(writes: Sequence[Write]) -> bool:
-    return sum(statements.count_bytes(one.values) for one in writes) > SMALL_REQUEST_BYTES
+    return statements.count_bytes(chain.from_iterable([one.values for one in writes])) > SMALL_REQUEST_BYTES
 
 
 class Session(ClusterConnection):

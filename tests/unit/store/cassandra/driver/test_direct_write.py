@@ -44,6 +44,15 @@ def test_a_single_write_and_its_partition_key_are_the_drivers(values: tuple[Any,
     assert packer.partition_key(values) == bound.routing_key
 
 
+@given(rows)
+def test_a_write_of_integers_alone_is_the_drivers(values: tuple[Any, ...]) -> None:
+    prepared = PreparedStatement(COLUMNS[:3], b"i" * 16, [0, 2], "", "cqs", PROTOCOL_VERSION, [], None)
+
+    theirs = ExecuteMessage(prepared.query_id, prepared.bind(values[:3]).values, QUORUM, timestamp=NOW_US)
+
+    assert frame_of(build_request([(Packer(prepared), values[:3])], QUORUM, NOW_US)) == frame_of(theirs)
+
+
 @given(st.lists(rows, min_size=2, max_size=5))
 def test_a_batch_is_the_drivers(batch: list[tuple[Any, ...]]) -> None:
     queries = [(True, PREPARED.query_id, PREPARED.bind(values).values) for values in batch]
