@@ -390,8 +390,10 @@ class RedisCache:
             calls, records = defaultdict[bytes, bytes](bytes), defaultdict[bytes, bytes](bytes)
             for one in page:
                 calls[one[:CALL_BYTES]] += one[CALL_BYTES:]
-            words = int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max), *chain(*calls.items())
-            reply = cast("list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words))
+            words = int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
+            reply = cast(
+                "list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words, *chain(*calls.items()))
+            )
             for call, items in zip(calls, reply, strict=True):
                 for item in sends.split(items, 1):
                     records[call + item[:1]] += item[1:]
