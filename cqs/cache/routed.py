@@ -33,6 +33,7 @@ from cqs.invocation import Invocation
 from cqs.pool import Pool, Selection
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
+from cqs.util.aio import with_timeout
 
 T = TypeVar("T")
 OTHER_SERVER_S = 1.0
@@ -157,9 +158,9 @@ class RoutedCache:
         self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
     ) -> list[bytes]:
         async def ask(server: CacheServer) -> list[bytes]:
+            asking = server.cache.record_sends(shard, keyed, is_write)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if server is own else OTHER_SERVER_S):
-                    return await server.cache.record_sends(shard, keyed, is_write)
+                return await (asking if server is own else with_timeout(OTHER_SERVER_S, asking))
             raise CacheUnavailable("A Redis server did not answer in time.")
 
         own, servers = self._router.locate(shard).server, list(self._router.servers.values())
