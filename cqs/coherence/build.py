@@ -302,6 +302,7 @@ class Coherence:
             missing=missing,
         )
         self.repeats = RepeatedSends(
+            cluster=cluster,
             clock=clock,
             store=store,
             cache=cache,

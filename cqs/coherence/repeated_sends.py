@@ -30,6 +30,7 @@ from cqs.cache import sends
 from cqs.cache.interface import QueueCache, Received
 from cqs.cache.sends import Copy, Stage
 from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.intents import Intents
@@ -37,6 +38,7 @@ from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.event_listener import EventListener
 from cqs.events import Write
+from cqs.features import RECENT_SENDS
 from cqs.invocation import WINDOW_MS, limit_window_ms
 from cqs.message import Message
 from cqs.pool import unpack_digest
@@ -59,6 +61,7 @@ class RepeatedSends:
     clock: Clock
     store: Store
     cache: QueueCache
+    cluster: Cluster
     listener: EventListener
     intents: Intents
     registry_sync: RegistrySync
@@ -90,9 +93,13 @@ class RepeatedSends:
 
     async def decide(self, queue: Queue, messages: Sequence[Message]) -> dict[int, int]:
         """Decides whether the repeats among these messages stay, which this node has just stored and not yet put.
-        Returns the address of each that it withdraws, with that of the earlier copy. Never raises."""
+        Returns the address of each that it withdraws, with that of the earlier copy. Beside an older node all copies
+        stay, since it may deliver one that is being discarded. Never raises."""
         repeats = [one for one in list_repeats(messages) if _may_discard(one)]
         if not repeats:
+            return {}
+        if any(RECENT_SENDS.name not in node.features for node in self.cluster.membership.others):
+            await self._exchange(queue, repeats, Stage.KEPT, is_everywhere=True)
             return {}
         withdrawn, decided = {}, dict[Stage, list[Message]]()
         known = await self._exchange(queue, repeats, Stage.STORED, is_everywhere=True)

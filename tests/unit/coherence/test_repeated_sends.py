@@ -8,9 +8,11 @@ from types import SimpleNamespace
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.cache.memory.sends import SendRecords
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.features import NAMES, RECENT_SENDS
 from cqs.invocation import WINDOW_MS, Invocation
 from cqs.service import queues
 from cqs.service.receive import ReceiveRequest, receive
@@ -293,3 +295,13 @@ async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
         count = len(await site.b.stored(site.queue))
         assert count >= 1 if is_forgetful else count == 1
         await sleeping(site.b.engine, pause, count_delivered(site))
+
+
+async def test_no_copy_is_discarded_beside_an_older_node(site):
+    membership = site.a.engine.cluster.membership
+    membership.me = replace(membership.me, features=NAMES[: NAMES.index(RECENT_SENDS.name)])
+    await site.town.pass_ms(3_000)
+    await leave_orphan(site)
+    await attempt(site, 2)
+    await refill(site)
+    assert await count_delivered(site) == 2
