@@ -46,7 +46,7 @@ class Deployment(NamedTuple):
 
 
 @contextmanager
-def deploy(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
+def deploy(ring: Ring, name: str, tree: Path, *settings: str) -> Iterator[Deployment]:
     """Runs a node with the code in `tree`, on a keyspace that this code has made. Raises ApiFailed."""
     environment = {"PYTHONPATH": str(tree.resolve()), "PYTHONSAFEPATH": "1"}
     flags = ["--cassandra", ring.nodes[0].address, "--cassandra-port", str(ring.port), "--cassandra-keyspace", name]
@@ -54,7 +54,7 @@ def deploy(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
     command += ["--cassandra", f"{ring.nodes[0].address}:{ring.port}"]
     subprocess.run(command, env=os.environ | environment, stdout=subprocess.DEVNULL, check=True)
     with RedisProcess() as redis:
-        node = ApiNode(name, ring.folder / name, free_port(), [*flags, "--redis", redis.url])
+        node = ApiNode(name, ring.folder / name, free_port(), [*flags, "--redis", redis.url, *settings])
         node.environment = environment
         try:
             node.start()
@@ -91,6 +91,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=5.0, help="of a window (default: %(default)s)")
     parser.add_argument("--warm-up", type=float, default=60.0, help="seconds of it (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--retry-dedup", action="store_true", help="turn this setting on in the own tree")
     options = parser.parse_args()
     if min(options.seconds, options.warm_up, options.rounds) <= 0:
         parser.error("give seconds, a warm-up and rounds above 0")
@@ -99,7 +100,10 @@ def main() -> None:
     trees = {"own": downloads.ROOT} | ({"other": options.against} if options.against else {})
     rounds: dict[str, dict[str, list[Figures]]] = {load: {name: [] for name in trees} for load in options.loads}
     with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
-        deployments = {name: stack.enter_context(deploy(ring, name, tree)) for name, tree in trees.items()}
+        settings = {"own": ["--retry-dedup", "on"] if options.retry_dedup else [], "other": []}
+        deployments = {
+            name: stack.enter_context(deploy(ring, name, tree, *settings[name])) for name, tree in trees.items()
+        }
         for load in rounds:
             measure(deployments["own"], load, options.warm_up / len(rounds))
         for number in range(options.rounds):

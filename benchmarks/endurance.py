@@ -59,7 +59,7 @@ def main() -> int:
     parser.add_argument("--messages", type=int, default=6_000_000, help="send until this many are acknowledged")
     parser.add_argument("--kills", type=int, default=12)
     parser.add_argument("--remove", type=int, default=0, help="remove this many rows from Cassandra during the load")
-    parser.add_argument("--no-retry-dedup", action="store_true", help="run the nodes with this flag")
+    parser.add_argument("--no-retry-dedup", action="store_true", help="run the nodes with retry_dedup off, not on")
     parser.add_argument("--folder", type=Path, default=downloads.ROOT / "build" / "endurance")
     parser.add_argument("--audit-only", action="store_true", help="repeat the audit of the load in --folder")
     options = parser.parse_args()
@@ -101,7 +101,7 @@ def run_load(folder: Path, messages: int, kills: int, removals: int, is_retry_de
     for node in cluster.apis:
         node.folder = folder / node.name
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
-        node.arguments += [] if is_retry_dedup_on else ["--no-retry-dedup"]
+        node.arguments += ["--retry-dedup", "on" if is_retry_dedup_on else "off"]
     with cluster:
         try:
             ledger = _drive(cluster, messages, kills, removals) | {"retry_dedup": is_retry_dedup_on}

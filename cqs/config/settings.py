@@ -372,10 +372,11 @@ class Behaviour:
         "its attributes. A name that ends in .fifo makes a FIFO queue with content-based deduplication. The `cqs` "
         "commands create none this way.",
     )
-    is_retry_dedup: bool = setting(
-        True,
-        values.switch(),
-        "Let a send, publish or receive that an SDK retries take effect once. `strict` turns this off.",
+    retry_dedup: str = setting(
+        "auto",
+        values.choice("auto", "on", "off"),
+        "Let a send, publish or receive that an SDK retries take effect once. auto: on, except with Cassandra, where "
+        "it costs more CPU. `strict` turns this off.",
     )
     is_strict: bool = setting(
         False,

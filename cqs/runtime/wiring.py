@@ -300,6 +300,12 @@ def _build_node_metrics(
     return metrics
 
 
+def is_retry_dedup_on(config: Config) -> bool:
+    """Returns whether the server recognizes the retries of SDKs."""
+    chosen = config.behaviour.retry_dedup
+    return not config.behaviour.is_strict and (chosen == "on" or (chosen == "auto" and not config.backends.cassandra))
+
+
 def _build_tuning(config: Config, backend: Backend) -> Tuning:
     behaviour = config.behaviour
     return Tuning(
@@ -312,7 +318,7 @@ def _build_tuning(config: Config, backend: Backend) -> Tuning:
         window_size=config.storage.cache_window,
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
-        is_retry_dedup_on=behaviour.is_retry_dedup and not behaviour.is_strict,
+        is_retry_dedup_on=is_retry_dedup_on(config),
         is_coalescing_on=config.monitoring.traces == "off",
         is_local=backend.is_local and not config.backends.redis,
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),

@@ -76,13 +76,13 @@ def serve(request, *flags):
 
 @pytest.fixture(scope="module", params=SET_UPS)
 def servers(request):
-    with serve(request) as started:
+    with serve(request, "--retry-dedup", "on") as started:
         yield started
 
 
 @pytest.fixture(scope="module", params=SET_UPS)
 def servers_without_dedup(request):
-    with serve(request, "--no-retry-dedup") as started:
+    with serve(request, "--retry-dedup", "off") as started:
         yield started
 
 

@@ -55,3 +55,18 @@ def test_clients_choose_the_region_only_on_an_open_server_without_one(flags, is_
     tuning = wiring._build_tuning(load(flags, {}).config, MemoryBackend)
 
     assert (tuning.region, tuning.is_region_fixed) == ("us-east-1", is_fixed)
+
+
+@pytest.mark.parametrize(
+    ("flags", "is_on"),
+    [
+        ({}, True),
+        ({"postgres": "postgresql://127.0.0.1/cqs"}, True),
+        ({"cassandra": "127.0.0.1", "redis": "spawn"}, False),
+        ({"cassandra": "127.0.0.1", "redis": "spawn", "retry_dedup": "on"}, True),
+        ({"retry_dedup": "off"}, False),
+        ({"retry_dedup": "on", "strict": True}, False),
+    ],
+)
+def test_retries_are_recognized_by_default_except_in_a_cluster(flags, is_on):
+    assert wiring.is_retry_dedup_on(load(flags, {}).config) is is_on
