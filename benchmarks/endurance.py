@@ -209,7 +209,7 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], lost: set[str], audit
         **{f"duplicates {cause}": count for cause, count in ledger.get("duplicates_by_cause", {}).items()},
         "retry_dedup": "on" if ledger.get("retry_dedup") else "off",
         "retries": ledger.get("retries", 0),
-        "calls given up": ledger["errors"],
+        "failed calls": ledger["errors"],
         "node kills": ledger["killed"].count("node"),
         "Redis kills": ledger["killed"].count("Redis"),
         "removed": len(removed),

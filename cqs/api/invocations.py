@@ -35,10 +35,8 @@ def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation 
     call_id = head.get(ID)
     if not call_id:
         return None
-    digest = new_md5()
-    target = head.get(b"x-amz-target")
-    digest.update(_encode((call_id, caller.account, caller.user_id, target, request.target, request.body)))
-    return Invocation(digest.digest(), parse_attempt(head.get(ATTEMPTS, b"")))
+    key = _digest((call_id, caller.account, caller.user_id, head.get(b"x-amz-target"), request.target, request.body))
+    return Invocation(key, parse_attempt(head.get(ATTEMPTS, b"")))
 
 
 def identify_receives(

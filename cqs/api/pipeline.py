@@ -147,8 +147,8 @@ class Pipeline:
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
             return False
-        if parse_attempt(head.get(ATTEMPTS, b"")) > 1:  # A retry may have to wait for its first attempt.
-            return False
+        if self._engine.tuning.is_retry_dedup_on and parse_attempt(head.get(ATTEMPTS, b"")) > 1:
+            return False  # A retry may have to wait for its first attempt.
         try:
             given: Any = operation.decoder.decode(body)
         except (ValueError, RecursionError):  # The dispatcher meets the same error, and answers it.

@@ -108,6 +108,8 @@ COMPOSITES = {
     "RecognizedRetries": "Messages of recognized retries since the start, by action.",
 }
 """Attributes of the node bean."""
+COMPOSITE_ALIASES = ("CallStats", "CallFailureStats")
+"""Those that have the original CQS's names."""
 HISTOGRAMS = {
     "WaitTimes": "Waits since the start, in cumulative buckets from `le_10ms` to `count`.",
     "ProcessingTimes": "The same for times from receive to delete.",

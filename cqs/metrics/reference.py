@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from cqs.metrics.declarations import ALL, QUEUE_LABELS, TOPIC_LABELS, Kind, Metric, Scope
-from cqs.metrics.jmx import COMPOSITES, HISTOGRAMS, NODE_ATTRIBUTES, QUEUE_ATTRIBUTES
+from cqs.metrics.jmx import COMPOSITE_ALIASES, COMPOSITES, HISTOGRAMS, NODE_ATTRIBUTES, QUEUE_ATTRIBUTES
 
 
 def as_markdown() -> str:
@@ -19,7 +19,7 @@ def as_markdown() -> str:
         only += "" if one in NODE_ATTRIBUTES else " (Queue)"
         parts.append(f"| `{one.name}`{'†' * one.alias}{only} | {one.help} |\n")
     parts += [f"| `{name}` (Queue) | {text} |\n" for name, text in HISTOGRAMS.items()]
-    parts += [f"| `{name}`† (Node) | {text} |\n" for name, text in COMPOSITES.items()]
+    parts += [f"| `{name}`{'†' * (name in COMPOSITE_ALIASES)} (Node) | {text} |\n" for name, text in COMPOSITES.items()]
     return "".join(parts)
 
 

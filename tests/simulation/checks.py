@@ -64,8 +64,7 @@ def find_lost(history: History) -> Iterator[Violation]:
         if not history.is_expiry_tagged and history.expired.get(stored.body, -inf) >= _find_expiry(history, stored):
             continue
         is_missing = send.message_id and not {send.body, stored.body, send.message_id} & deleted
-        may_await_reconciliation = _is_parted(history, send.began, send.ended)
-        gone_ms = send.ended if send.was_missing and not may_await_reconciliation else inf
+        gone_ms = send.ended if send.was_missing else inf
         if is_missing and not _may_be_purged(history, send, gone_ms) and not _may_be_lost_by_pop(history, send):
             yield Violation(inf, "lost", (send.body,))
 
