@@ -19,11 +19,11 @@ from itertools import cycle
 from pathlib import Path
 
 from cqs import digests
+from cqs.audit.intent import Intent
 from cqs.cache.interface import Received
 from cqs.clock import SystemClock
 from cqs.events import Write
 from cqs.ids import Addresses
-from cqs.intent import Intent
 from cqs.journal import files, spool
 from cqs.journal.journal import Journal
 from cqs.journal.lines import Numberer

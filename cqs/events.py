@@ -233,13 +233,13 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     longer in the store. It is the time in the lowest address of all shards, or that of the read if that is earlier.
     In a line without a queue, it holds for all queues."""
     runs: str = ""
-    """alive: what this server has learned of the runs of all servers (`cqs.runs`)."""
+    """alive: what this server has learned of the runs of all servers (`cqs.audit.runs`)."""
     definition: str = ""
     """alive: a `Definition` as JSON."""
     calls: str = ""
     """alive: a list of `CallCounts` as JSON."""
     faults: str = ""
-    """alive: the faults that this server has seen since its last such event (`cqs.faults`)."""
+    """alive: the faults that this server has seen since its last such event (`cqs.audit.faults`)."""
     consumers: str = ""
     """alive: `ConsumerCalls` as JSON."""
     batch_ids: str = ""
@@ -252,7 +252,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """alive: addresses, separated by spaces, that this server found gone from this shard without knowing of their end.
     Another server may have ended them."""
     census: str = ""
-    """alive: what the store holds of this shard, as a `cqs.census.Census`."""
+    """alive: what the store holds of this shard, as a `cqs.audit.census.Census`."""
     counted_ms: int = 0
     """alive, without a queue: all queues have been counted. If a message left a queue's present generation before this
     time, an earlier census shows it gone. Only a later one may show a message that was stored over a minute late, or

@@ -81,6 +81,7 @@ from cqs.service.webhooks.sender import SenderContext
 from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.util.aio import wait_for_any
+from cqs.util.failures import Failures, find_failures
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
 
@@ -275,7 +276,8 @@ class _Server:
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, post, self.reloader.run)]
+        own.append(self.readiness.build_loop().run())
         own += [
             keep_running(SystemClock(), loop) for loop in (self.secrets.run, self.keys.run, *self.backend.list_loops())
         ]
@@ -303,19 +305,20 @@ async def serve(
 ) -> int:
     """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
-    backend = backends.build_backend(loaded.config, clock)
-    uploader = wiring.build_uploader(loaded.config, SystemClock())
-    process = _Process(
-        loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader, extend_site
-    )
-    async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
-        stack.callback(asyncio.create_task(keep_running(SystemClock(), RESOLVER.run)).cancel)
-        if certificate is not None:
-            stack.callback(asyncio.create_task(keep_running(SystemClock(), certificate.follow_renewals)).cancel)
-        if backend.election is None:
-            code = await _serve_store(process, backend)
-        else:
-            code = await _serve_pair(process, backend, backend.election)
+    with Failures().collect():
+        backend = backends.build_backend(loaded.config, clock)
+        uploader = wiring.build_uploader(loaded.config, SystemClock())
+        process = _Process(
+            loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader, extend_site
+        )
+        async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
+            stack.callback(asyncio.create_task(keep_running(SystemClock(), RESOLVER.run)).cancel)
+            if certificate is not None:
+                stack.callback(asyncio.create_task(keep_running(SystemClock(), certificate.follow_renewals)).cancel)
+            if backend.election is None:
+                code = await _serve_store(process, backend)
+            else:
+                code = await _serve_pair(process, backend, backend.election)
     _log.info("stopped")
     return code
 
@@ -384,7 +387,8 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     def find_trouble() -> str:
         keys = KeyWatch(process.loaded, KeyRing(master=build_configured_cipher(config)))
         parts = gateway.peers, pair.changes, certificate, process.uploader, keys
-        return " ".join(part.trouble for part in parts if part is not None and part.trouble)
+        troubles = [part.trouble for part in parts if part is not None and part.trouble]
+        return " ".join([*troubles, *(one.describe() for one in find_failures().list_troubles())])
 
     banner = wiring.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))
@@ -485,7 +489,6 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         refused = pair.refused if pair else []
         is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
-        readiness.failures = engine.background.failures
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["journal upload"] = lambda: process.uploader.trouble if process.uploader else ""

@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from unittest import mock
 
+from cqs.audit.intent import IntentLog
 from cqs.cache.interface import Counts
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
@@ -26,7 +27,6 @@ from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses
-from cqs.intent import IntentLog
 from cqs.message import Message
 from cqs.node import bootstrap
 from cqs.queue import Queue, QueueName

@@ -18,8 +18,8 @@ from itertools import chain, islice
 import msgspec
 
 from cqs import limits
+from cqs.dead_letter_reason import remove_failure
 from cqs.errors import CqsError, SqsError
-from cqs.failure import remove_failure
 from cqs.message import Attribute, Message
 from cqs.queue import Settings
 from cqs.service import message_rules

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 import msgspec
 
 from cqs import ids
-from cqs.failure import read_failure
-from cqs.job_body import read_task
+from cqs.dead_letter_reason import read_failure
+from cqs.jobs.job_body import read_task
 from cqs.message import Message
 from cqs.queue import name_of_arn
 

@@ -14,9 +14,9 @@ from typing import TypeVar
 import msgspec
 
 from cqs import ids
+from cqs.audit.statement import Statement
 from cqs.identity import ACCOUNT_ID
 from cqs.queue import QueueName
-from cqs.statement import Statement
 
 from .statements import parse_statement
 

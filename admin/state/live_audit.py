@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 import aiohttp
 import msgspec
 
-from cqs.statement import Statement
+from cqs.audit.statement import Statement
 from cqs.util.tls import get_https_context
 
 from ..queries.statements import NUMBER_MAX, STALE_MS, parse_statement

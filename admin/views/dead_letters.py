@@ -11,7 +11,7 @@ from aiohttp import web
 
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
-from cqs.failure import Failure, read_failure
+from cqs.dead_letter_reason import Failure, read_failure
 from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
 from cqs.service.by_id import Change

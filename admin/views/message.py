@@ -6,10 +6,10 @@ from aiohttp import web
 
 from cqs import digests, ids
 from cqs.cache.interface import State
+from cqs.dead_letter_reason import read_failure, remove_failure
 from cqs.errors import ResourceNotFound
-from cqs.failure import read_failure, remove_failure
-from cqs.job_body import read_task
-from cqs.job_id import read_job_id
+from cqs.jobs.job_body import read_task
+from cqs.jobs.job_id import read_job_id
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.by_id import Change

@@ -8,8 +8,8 @@ import asyncio
 from aiohttp import web
 
 from cqs.cache.interface import State
-from cqs.failure import read_failure
-from cqs.job_body import read_task
+from cqs.dead_letter_reason import read_failure
+from cqs.jobs.job_body import read_task
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.peek import COUNT_MAX, SCAN_MAX, Peeked, peek

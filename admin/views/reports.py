@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from cqs.statement import Statement
+from cqs.audit.statement import Statement
 
 from ..context import RequestContext
 from ..exports import attachment

@@ -6,6 +6,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 
+from cqs.audit.intent import IntentLog
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import Wakeups
@@ -58,7 +59,6 @@ from cqs.coherence.releases import Releases
 from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
-from cqs.intent import IntentLog
 from cqs.message import Attribute
 from cqs.metrics.node import NodeMetrics
 from cqs.store.interface import Store

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Sequence
 from typing import cast
 
+from cqs.audit.intent import Intent
 from cqs.coherence.intents import Intents
 from cqs.errors import OutcomeUnknown
 from cqs.event_listener import EventListener
 from cqs.events import Write
-from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.store.interface import LocalStore, Store
 

@@ -27,6 +27,7 @@ from typing import NamedTuple
 import structlog
 
 from cqs import ids
+from cqs.audit.intent import Intent
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
@@ -38,16 +39,16 @@ from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.dead_letter_reason import Failure
 from cqs.errors import CqsError
 from cqs.event_listener import EventListener
 from cqs.events import Write
-from cqs.failure import Failure
-from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged
 from cqs.store.interface import Store, Stored
 from cqs.store.scans import StoreScans
+from cqs.util.failures import Work
 from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
@@ -59,6 +60,7 @@ CHECK_S = 1.0
 MOVE_LEASE_MS = 30_000
 REASON = "the retention period ended"
 _log = structlog.get_logger("cqs.expiry")
+_WORK = Work("expiry", "Expired messages are not removed.")
 
 
 class _Hold(NamedTuple):
@@ -121,7 +123,7 @@ class Expiry:
         """Starts removing messages that the cache dropped, or a fill or sweep found expired."""
         if addresses:
             self.pending.setdefault(queue.storage_id, (queue, {}))[1].update(dict.fromkeys(addresses))
-            self.background.start_in_turn("delete_expired", self.remove_pending)
+            self.background.start_in_turn(_WORK, "delete_expired", self.remove_pending)
 
     def is_behind(self, queue: Queue) -> bool:
         """Returns whether so many of its messages wait to be deleted that nobody should look for more."""
@@ -131,7 +133,7 @@ class Expiry:
         """Resumes deleting if the last failure is RETRY_MS ago, or the clock was set back. Cheap; call it often."""
         if self._failed_ms is not None and not 0 <= self.clock.now_ms() - self._failed_ms < RETRY_MS:
             self._failed_ms = None
-            self.background.start_in_turn("delete_expired", self.remove_pending)
+            self.background.start_in_turn(_WORK, "delete_expired", self.remove_pending)
 
     async def run(self) -> None:
         """Calls `check` every CHECK_S, for ever."""

@@ -1,4 +1,4 @@
-"""Collects the faults that this node sees (`cqs.faults`), and hands them to the journal once a second.
+"""Collects the faults that this node sees (`cqs.audit.faults`), and hands them to the journal once a second.
 
 However a cache is lost, its messages come back in one of two ways: a fill loads them, or a receive takes them from the
 store. Both report here, and the cause is read from the shard's home (the data centre that serves it) and the list of
@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from cachetools import TTLCache
 from msgspec.structs import replace
 
-from cqs import faults
+from cqs.audit import faults
+from cqs.audit.faults import Fault
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
-from cqs.faults import Fault
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard, shard_of

@@ -1,4 +1,5 @@
-"""Opens an intent (`cqs.intent`) before each write that adds or ends messages, and closes it after the write's event.
+"""Opens an intent (`cqs.audit.intent`) before each write that adds or ends messages, and closes it after the write's
+event.
 
     opened = intents.begin(…)
     try: write                      raises ──► intents.fail(opened, error)
@@ -13,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 
+from cqs.audit.intent import Intent, IntentLog
 from cqs.clock import Clock
 from cqs.coherence.settling import Settler
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.events import Found, Write
-from cqs.intent import Intent, IntentLog
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt

@@ -19,16 +19,18 @@ from dataclasses import dataclass
 
 import structlog
 
+from cqs.audit.intent import IntentLog
 from cqs.coherence.settling import find_generation
 from cqs.errors import CqsError
-from cqs.intent import IntentLog
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
 from cqs.store.interface import Store
+from cqs.util.failures import Work
 from cqs.util.tasks import Background
 
 BATCHES_MAX = 1_000
 _log = structlog.get_logger("cqs.journal")
+_WORK = Work("missing messages", "The journal does not record which messages are gone from the store.")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -47,7 +49,7 @@ class MissingMessages:
         """Takes messages that were stored once, and that a read has not returned. Never blocks and never raises."""
         if addresses and self.log is not None:
             self._batches.append((queue, addresses))
-            self.background.start_in_turn("record_missing", self._record)
+            self.background.start_in_turn(_WORK, "record_missing", self._record)
 
     async def exclude(self, queue: Queue, addresses: Sequence[int]) -> Sequence[int]:
         """Reports the messages that the store lacks, and returns the others. It comes before a move or an expiry, whose

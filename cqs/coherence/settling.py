@@ -1,4 +1,4 @@
-"""Settles intents (`cqs.intent`): reads from the store what became of writes whose outcome nobody saw.
+"""Settles intents (`cqs.audit.intent`): reads from the store what became of writes whose outcome nobody saw.
 
 A write that has taken effect is recorded at the first read. One that has not may still be on its way, so the store is
 read once more after LATE_MS_MAX, and only that read is recorded:
@@ -24,10 +24,10 @@ from itertools import compress
 import structlog
 from msgspec.structs import replace
 
+from cqs.audit.intent import Intent, IntentLog
 from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.events import Found, Write
-from cqs.intent import Intent, IntentLog
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
 from cqs.store.interface import LATE_MS_MAX, Store, Unreadable

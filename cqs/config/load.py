@@ -21,7 +21,7 @@ from cqs.config.schema import Schema, Setting, sections
 from cqs.config.settings import Config, settings
 from cqs.config.topics import DeclaredTopic, read_topics
 from cqs.errors import ConfigError, UnreadableText
-from cqs.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unknown_tags
 from cqs.util.text import read_text
 
 S = TypeVar("S", bound=Schema)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from cqs.config import Config, Loaded
+from cqs.options.tag_names import describe_unknown_tags
 from cqs.queue import Queue, name_of_arn
-from cqs.tag_names import describe_unknown_tags
 from cqs.util.finding import Finding, ok, warning
 
 NAMED_MAX = 10

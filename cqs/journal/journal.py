@@ -20,11 +20,12 @@ from msgspec.json import encode
 from msgspec.structs import replace
 
 from cqs import ids
+from cqs.audit.faults import Fault, encode_faults
+from cqs.audit.intent import Intent
+from cqs.audit.runs import Run, encode_runs
 from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName, Found, Write
-from cqs.faults import Fault, encode_faults
-from cqs.intent import Intent
 from cqs.journal.buffer import Buffer
 from cqs.journal.consumers import ConsumerCounter
 from cqs.journal.files import node_name
@@ -44,7 +45,6 @@ from cqs.journal.values import (
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.runs import Run, encode_runs
 from cqs.topic import Copy, CopyOutcome, Published, Topic
 
 NOTHING_MS = 1_000
@@ -299,7 +299,7 @@ class Journal:
         self.oldest(_NO_QUEUE, oldest_ms)
 
     def record_census(self, shard: Queue, text: str) -> None:
-        """Records what the store holds of this shard (`cqs.census`)."""
+        """Records what the store holds of this shard (`cqs.audit.census`)."""
         self._put_fields(EventName.ALIVE, shard, census=text)
 
     def record_counted(self, counted_ms: int) -> None:

@@ -19,9 +19,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from cqs.audit.faults import CRASH, Fault, encode_faults
 from cqs.clock import Clock
 from cqs.events import EventName
-from cqs.faults import CRASH, Fault, encode_faults
 from cqs.journal import files, orphans, records
 from cqs.journal import spool as spools
 from cqs.journal.lines import Numberer

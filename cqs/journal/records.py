@@ -34,7 +34,7 @@ Record = tuple[str, int, Any, Any, list[Any] | tuple[Any, ...]]
 PlainInvocation = bytes | tuple[bytes, int]
 """A key, with the attempt's number unless that is 1."""
 Orphan = tuple[str, Place, list[int], int, Place | None, list[int], list[str]]
-"""The fields of a `cqs.intent.Intent` that are needed to settle it."""
+"""The fields of a `cqs.audit.intent.Intent` that are needed to settle it."""
 PlainIntent = tuple[*Orphan, *tuple[PlainInvocation | None, ...]]
 """Those fields, followed by the intent's invocations."""
 HIDE = "hide"

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from cqs.audit.intent import Intent
 from cqs.cache.interface import Received
 from cqs.digests import raw_of_body
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, Write
-from cqs.intent import Intent
 from cqs.journal.records import Orphan, Place, PlainIntent
 from cqs.message import Attribute, Message
 from cqs.pool import Pool

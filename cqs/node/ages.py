@@ -31,7 +31,7 @@ from cqs.queue import Queue
 from cqs.service.counts import add_counts, complete_age, count_entries
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 PERIOD_MS = 30_000
 """The pause between rounds. Younger messages are left to the cache: most would be gone long before the next round."""

@@ -31,7 +31,7 @@ from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.coordination import PERIOD_MS as MARK_MS
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 LOOK_S = 1.0
 ROUND_MESSAGES, ROUND_S = 100_000, 30.0

@@ -19,7 +19,7 @@ from cqs.errors import CqsError
 from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 UNSETTLED_MS = 250
 _log = structlog.get_logger("cqs.heartbeat")

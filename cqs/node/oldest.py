@@ -33,7 +33,7 @@ from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.interface import LATE_MS_MAX
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 PERIOD_MS = 60_000
 PAUSE_S, PAUSE_FACTOR = 0.01, 9

@@ -26,13 +26,13 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from cqs.audit.runs import Run, decode_runs, encode_runs, keep_latest
 from cqs.cluster.cluster import Cluster
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.journal.journal import Journal
-from cqs.runs import Run, decode_runs, encode_runs, keep_latest
 from cqs.store.coordination import Node
 from cqs.store.interface import Store
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 LOOK_S = 1
 """How often the heartbeats are compared with the record, both in memory."""

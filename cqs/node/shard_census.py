@@ -1,5 +1,5 @@
-"""Counts one shard's stored messages for the journal (`cqs.census`). A pass reads the addresses that were made before
-it began. It takes one turn, or several if the shard is large.
+"""Counts one shard's stored messages for the journal (`cqs.audit.census`). A pass reads the addresses that were made
+before it began. It takes one turn, or several if the shard is large.
 
 A turn's steps are in an order that rules out a false alarm:
 
@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cqs import ids
-from cqs.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_census, find_minute_ms
+from cqs.audit.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_census, find_minute_ms
 from cqs.coherence.expiry import SKEW_MS_MAX
 from cqs.coherence.settling import find_generation
 from cqs.journal.journal import Journal

@@ -29,7 +29,7 @@ from cqs.pool import Pool, tenant_of
 from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 STALL_S = 30.0
 """How long a deliverable message must go undelivered before its queue counts as stalled. This is longer than a receive

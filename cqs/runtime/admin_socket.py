@@ -31,7 +31,7 @@ from cqs.auth.accounts import Accounts
 from cqs.changes.log import Actor, ChangeLog, Via
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, OutcomeUnknown, UnsupportedOperation
 from cqs.util import system
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 SOCKET_NAME = "admin.sock"
 ANSWER_S_MAX = 60.0

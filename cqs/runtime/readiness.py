@@ -12,7 +12,6 @@ Each degradation is logged once when it begins and once when it ends, even if nu
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -25,7 +24,8 @@ from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health
 from cqs.util.disclosure import SEE_LOG
-from cqs.util.failures import Failures
+from cqs.util.failures import HANG, STORE, find_failures
+from cqs.util.loops import Loop
 
 CHECK_S = 2.0
 CLOCK_SKEW_MS_MAX = 2_000
@@ -54,7 +54,8 @@ def make_degradation(subject: str, text: str, name: str = "") -> Degradation:
 
 class Readiness:
     """Checks the store, the cache and the node's other parts, and tells whether calls should come here. It shows the
-    state of the last check, and belongs to the event loop."""
+    state of the last check, but the present state of background work, of which the checks are a part. It belongs to the
+    event loop."""
 
     def __init__(
         self,
@@ -72,17 +73,19 @@ class Readiness:
         self.fatal = ""
         """Why the server can't serve at all, or "" if it can."""
         self._shed_checks = 0
-        self.failures = Failures()
+        self.failures = find_failures()
         """The failures of background work, which are reported if they last."""
         self.sources: dict[str, Callable[[], str]] = {}
         """Further checks, by subject. Each returns a problem as a sentence, or ""."""
+        self._checked: dict[str, Degradation] = {}
+        self._is_store_down = False
         self._troubles: dict[str, Degradation] = {}
         self._first_texts: dict[str, str] = {}
 
     @property
     def troubles(self) -> tuple[str, ...]:
-        """The problems that the last check found, as sentences."""
-        return tuple(one.text for one in self._troubles.values())
+        """The problems, as sentences."""
+        return tuple(one.text for one in self._update())
 
     def is_shedding(self) -> bool:
         """Returns whether clients should move to other nodes, although their calls succeed here."""
@@ -97,26 +100,19 @@ class Readiness:
 
     def list_first_texts(self) -> list[str]:
         """Returns the troubles in the words that were logged when they began, which do not change while they last."""
-        return list(self._first_texts.values())
+        return [self._first_texts[one.kind] for one in self._update()]
 
     def list_public_texts(self) -> list[str]:
         """Returns the troubles for strangers: one text for each subject."""
-        return list(dict.fromkeys(f"Problem with: {one.subject}. {SEE_LOG}" for one in self._troubles.values()))
+        return list(dict.fromkeys(f"Problem with: {one.subject}. {SEE_LOG}" for one in self._update()))
 
-    async def run(self) -> None:
-        """Checks for ever."""
-        while True:
-            await self.check()
-            await asyncio.sleep(CHECK_S)
+    def build_loop(self) -> Loop:
+        return Loop("readiness", "The health checks show an old state.", self.check, CHECK_S)
 
     async def check(self) -> None:
         """Checks once. Whatever does not answer is a degradation, never an error."""
         found = [*await self._redis(), *find_clock_skew(self._membership)]
         found += [make_degradation(subject, text) for subject, read in self.sources.items() if (text := read())]
-        found += [
-            Degradation(f"work: {work}", text, "background work")
-            for work, text in self.failures.list_troubles().items()
-        ]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
         if self._expiry is not None:
@@ -141,7 +137,24 @@ class Readiness:
         if trouble:
             found.insert(0, make_degradation("store", trouble))
         self._shed_checks = self._shed_checks + 1 if self._membership.should_shed_clients() else 0
-        self._log_changes({one.kind: one for one in found})
+        self._checked = {one.kind: one for one in found}
+        self._is_store_down = is_fatal or bool(self._membership.store_problem)
+        self._update()
+
+    def _update(self) -> list[Degradation]:
+        """Returns the last check's problems with those of background work. An outage of the store says everything.
+        Work that fails for any other problem of the store or of Redis adds only its effects to that problem."""
+        found = dict(self._checked)
+        if self._is_store_down:
+            self.failures.excuse(STORE, HANG)
+        for trouble in self.failures.list_troubles():
+            if known := next((one for one in self._checked.values() if one.subject == trouble.cause), None):
+                found[known.kind] = known._replace(text=f"{known.text} {trouble.describe_effects()}")
+            else:
+                kind = f"work: {trouble.cause}"
+                found[kind] = Degradation(kind, trouble.describe(), "background work")
+        self._log_changes(found)
+        return list(found.values())
 
     def _log_changes(self, found: dict[str, Degradation]) -> None:
         before, self._troubles = self._troubles, found

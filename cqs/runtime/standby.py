@@ -30,7 +30,7 @@ from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.store.interface import PairServer, Store
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 REHEARSE_S, RETRY_S = 15.0, 1.0
 """The pause between two rehearsals, and after one that has failed."""

@@ -20,6 +20,7 @@ import msgspec
 
 from cqs import ids, limits
 from cqs.cache.interface import State
+from cqs.dead_letter_reason import remove_failure
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -28,9 +29,8 @@ from cqs.errors import (
     UnsupportedOperation,
     after_a_write,
 )
-from cqs.failure import remove_failure
-from cqs.job_body import remove_past_expiry
-from cqs.job_id import keep_job_id
+from cqs.jobs.job_body import remove_past_expiry
+from cqs.jobs.job_id import keep_job_id
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt

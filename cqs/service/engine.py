@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from cqs import limits
+from cqs.audit.intent import IntentLog
 from cqs.auth.accounts import Accounts
 from cqs.auth.key_ring import KeyRing
 from cqs.cache.interface import QueueCache
@@ -22,7 +23,6 @@ from cqs.coherence.private_cache import fence_private
 from cqs.coherence.registry import Registry
 from cqs.event_listener import ConsumerListener, EventListener
 from cqs.ids import Addresses
-from cqs.intent import IntentLog
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.moves.table import MoveTable

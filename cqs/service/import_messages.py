@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from cqs import digests, failure, limits
+from cqs import dead_letter_reason, digests, limits
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
 from cqs.message import Message
@@ -53,9 +53,9 @@ class Part(NamedTuple):
 def check(given: MessageInput, settings: Settings) -> None:
     """Checks an imported message by the rules of a send. The queue's own size limit and its demand for a deduplication
     id do not apply, since they may have been set after the message was sent."""
-    for added in filter(failure.is_added, given.attributes):
+    for added in filter(dead_letter_reason.is_added, given.attributes):
         message_rules.check_attribute(added)
-    own = failure.remove_failure(given.attributes)
+    own = dead_letter_reason.remove_failure(given.attributes)
     message_rules.check_copy(msgspec.structs.replace(given, attributes=own), _relax(settings))
 
 

@@ -14,7 +14,7 @@ import msgspec
 from cqs import limits
 from cqs.errors import InvalidMessageContents, InvalidParameterValue, MissingParameter
 from cqs.invocation import Invocation
-from cqs.job_id import is_job_id, remove_job_id
+from cqs.jobs.job_id import is_job_id, remove_job_id
 from cqs.message import Attribute
 from cqs.queue import Settings
 

@@ -19,7 +19,7 @@ from cqs import ids, limits
 from cqs.cache.interface import Entry, State
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ResourceNotFound
-from cqs.job_id import read_job_id
+from cqs.jobs.job_id import read_job_id
 from cqs.message import Message
 from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue

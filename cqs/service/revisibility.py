@@ -41,7 +41,7 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50

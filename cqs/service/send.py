@@ -34,7 +34,7 @@ from cqs.coherence.repeated_sends import list_repeats
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
 from cqs.invocation import Invocation
-from cqs.job_id import read_job_id
+from cqs.jobs.job_id import read_job_id
 from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
 from cqs.service import message_rules

@@ -11,10 +11,10 @@ import structlog
 from cqs import limits
 from cqs.errors import InvalidParameterValue
 from cqs.options.table import AUTOSCALER_TAGS, TAGS
+from cqs.options.tag_names import describe_unknown_tags
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
-from cqs.tag_names import describe_unknown_tags
 
 RESERVED_PREFIX = "aws:"
 _log = structlog.get_logger("cqs.queues")

@@ -9,7 +9,7 @@ import msgspec
 
 from cqs import digests, ids, limits
 from cqs.client import Client
-from cqs.job_id import JOB_ID, needs_job_id
+from cqs.jobs.job_id import JOB_ID, needs_job_id
 from cqs.message import Attribute
 from cqs.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
 from cqs.shapes.messages import MessageAttributeValue

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
-from cqs.tag_names import UNFINISHED
+from cqs.options.tag_names import UNFINISHED
 from cqs.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, mask_password
 from cqs.transfer import Notify
 from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine

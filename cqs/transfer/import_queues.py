@@ -17,7 +17,7 @@ from typing import Protocol
 from cqs.client import Client
 from cqs.errors import CqsError
 from cqs.limits import TAGS_MAX
-from cqs.tag_names import UNFINISHED
+from cqs.options.tag_names import UNFINISHED
 from cqs.transfer import Notify
 from cqs.transfer.export_format import BadLine, QueueLine
 from cqs.transfer.pool_calls import read_own_limits, write_own_limits

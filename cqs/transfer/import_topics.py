@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.identity import ACCOUNT_ID
-from cqs.tag_names import UNFINISHED
+from cqs.options.tag_names import UNFINISHED
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer import Notify
 from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine

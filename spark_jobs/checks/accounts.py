@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.statement import WINDOW_MS, Counts, Example, Status, WindowVerdict
+from cqs.audit.statement import WINDOW_MS, Counts, Example, Status, WindowVerdict
 from spark_jobs.checks.evidence import Doubt
 from spark_jobs.checks.figures import DUPLICATES, add_up
 from spark_jobs.checks.findings import FINDINGS, LOSSES, kind_in
@@ -39,7 +39,7 @@ class Period:
     """Whether no more events are expected for the period's last window."""
     gaps: Sequence[Doubt]
     judged_ms: int = 0
-    """As in `cqs.statement.Statement`."""
+    """As in `cqs.audit.statement.Statement`."""
 
     def judge(self, from_ms: int, wrong: int, undecided: int, length_ms: int = WINDOW_MS) -> WindowVerdict:
         """Returns the verdict of a window with so many losses or violations, and undecided messages."""

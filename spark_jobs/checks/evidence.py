@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from cqs.faults import Fault, Redelivery
-from cqs.statement import Status
+from cqs.audit.faults import Fault, Redelivery
+from cqs.audit.statement import Status
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import CHANGED, NEVER_MS, FileSummary, Gap, GapKind

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from cqs.audit.statement import WINDOW_MS, Status
 from cqs.events import EventName, Found, Write
-from cqs.statement import WINDOW_MS, Status
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.queues import QueueFacts

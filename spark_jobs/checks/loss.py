@@ -32,8 +32,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cqs.audit.statement import Status
 from cqs.events import EventName, Found, Write
-from cqs.statement import Status
 from cqs.topic import KEPT_ACCOUNT
 from spark_jobs.checks.evidence import ALWAYS_STORED_MS, LOGGED_LATE_MS, WRITE_MS_MAX, Evidence, Judgement
 from spark_jobs.checks.findings import Finding, Kind

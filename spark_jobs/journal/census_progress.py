@@ -1,4 +1,5 @@
-"""Tracks how far the servers' censuses (`cqs.census`) have come, by the summaries of journal files. It needs no Spark.
+"""Tracks how far the servers' censuses (`cqs.audit.census`) have come, by the summaries of journal files. It needs no
+Spark.
 
 That bounds the time which an audit accounts for, and lets a stream stay idle while the censuses repeat themselves.
 """
@@ -10,7 +11,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 
 from cqs import ids
-from cqs.census import MINUTE_MS, Census
+from cqs.audit.census import MINUTE_MS, Census
 from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 
 KNOWN_MAX = 20_000

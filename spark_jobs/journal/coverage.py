@@ -30,8 +30,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from cqs.faults import Fault, merge_faults
-from cqs.runs import Run, decode_runs, encode_runs
+from cqs.audit.faults import Fault, merge_faults
+from cqs.audit.runs import Run, decode_runs, encode_runs
 from spark_jobs.checks.evidence import (
     ALWAYS_STORED_MS,
     CLOCKS,

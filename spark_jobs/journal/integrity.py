@@ -19,9 +19,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from cqs.audit.faults import Fault
+from cqs.audit.runs import Run, decode_runs, encode_runs, keep_latest
 from cqs.events import VERSION
-from cqs.faults import Fault
-from cqs.runs import Run, decode_runs, encode_runs, keep_latest
 from spark_jobs.journal.runs import Incarnation, Place, match_runs
 
 
@@ -112,7 +112,7 @@ class FileSummary:
     run: str = ""
     """The id of the run that wrote it; "" = it does not say."""
     runs: str = ""
-    """What it says of the runs of all servers (`cqs.runs`)."""
+    """What it says of the runs of all servers (`cqs.audit.runs`)."""
     forgotten_ms: int = 0
     """`condense` has dropped the summaries of what ended before this time without a gap."""
     active_ms: int = 0

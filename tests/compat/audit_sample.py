@@ -20,7 +20,7 @@ from unittest.mock import patch
 
 from pyspark.sql import SparkSession
 
-from cqs.faults import CACHE_LOST, Fault
+from cqs.audit.faults import CACHE_LOST, Fault
 from cqs.journal.options import JournalOptions
 from cqs.testing.journal import JournalHere
 from spark_jobs import __main__ as batch

@@ -18,8 +18,8 @@ from contextlib import closing
 from pathlib import Path
 from unittest.mock import AsyncMock
 
-from cqs import faults
-from cqs.faults import Fault
+from cqs.audit import faults
+from cqs.audit.faults import Fault
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.survivors import Survivors, save_survivors

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.census import build_census, decode_census
+from cqs.audit.census import build_census, decode_census
 from tests.unit.journal.bench import lines_of
 
 LINES = lines_of(Path(__file__).parent / "censuses" / "version-1.jsonl")

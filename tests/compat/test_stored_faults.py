@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.faults import Fault, decode_faults
+from cqs.audit.faults import Fault, decode_faults
 from tests.unit.journal.bench import lines_of
 
 SAMPLES = Path(__file__).parent / "faults"

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from cqs.audit.runs import Run, decode_runs
 from cqs.journal.files import find_files
-from cqs.runs import Run, decode_runs
 from tests.compat import record
 from tests.compat.postgres_sample import SCHEMAS
 from tests.compat.server import KEY, Server, copy_sample

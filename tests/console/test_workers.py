@@ -2,11 +2,11 @@
 
 import pytest
 
+from cqs.jobs.worker_report import QUEUE, VALID_S
 from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
-from cqs.worker_report import QUEUE, VALID_S
 from tests.engine import ACCOUNT
 from tests.unit.sources import ROOT
 

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from cqs.commands.pools.workers import command
 from cqs.consumer.pools import Location
 from cqs.consumer.worker import reporter
-from cqs.worker_report import QUEUE, VALID_S, read_reports
+from cqs.jobs.worker_report import QUEUE, VALID_S, read_reports
 from tests.consumer.helpers import count_messages
 from tests.unit.sources import ROOT
 from tests.waiting import until

@@ -24,9 +24,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from cqs import ids
+from cqs.audit.statement import Counts
 from cqs.clock import SystemClock
 from cqs.journal.archive import open_archive
-from cqs.statement import Counts
 from cqs.store.cassandra import CassandraStore
 from tests.cassandra_server import free_ports, to_flags, to_login_flags
 from tests.integration.process import ROOT, serving

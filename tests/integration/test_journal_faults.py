@@ -5,8 +5,8 @@ import time
 import pytest
 import redis
 
+from cqs.audit.faults import PAUSE, Redelivery, decode_faults, merge_faults
 from cqs.events import EventName
-from cqs.faults import PAUSE, Redelivery, decode_faults, merge_faults
 from cqs.journal.files import find_files
 from tests.integration.process import serving
 from tests.needs import needs

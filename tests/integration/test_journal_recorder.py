@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
+from cqs.audit.intent import Intent
 from cqs.clock import SystemClock
 from cqs.events import EventName, Line, Write
 from cqs.ids import texts_of
-from cqs.intent import Intent
 from cqs.journal import recorder_process, spool
 from cqs.journal.files import find_files
 from cqs.journal.journal import Journal

@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
+from cqs.audit.runs import decode_runs, keep_latest
 from cqs.journal.files import find_files
-from cqs.runs import decode_runs, keep_latest
 from tests.cassandra_server import to_flags
 from tests.integration.process import serving
 from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401

@@ -12,7 +12,7 @@ from cqs.coherence import expiry
 from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from cqs.util.tasks import keep_running
+from cqs.util.loops import DONE, Loop
 from tests.cluster import Town
 from tests.engine import make_bench, no_pause, sleeping
 
@@ -127,7 +127,8 @@ async def test_loop_is_started_again_when_one_of_its_tasks_fails(broken):
         async with asyncio.TaskGroup() as group:
             for number in (0, 1):
                 group.create_task(work(number))
+        return DONE
 
-    await keep_running(ManualClock(), loop)
+    await Loop("both", "", loop, 1, ManualClock()).run()
 
     assert turns == [0, 1, 0, 1]

@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
-from cqs import digests, ids, limits, worker_report
+from cqs import digests, ids, limits
 from cqs.api.actions import parameters, queues
 from cqs.api.actions.message_attributes import parse_attributes, to_wire
 from cqs.api.actions.messages import system_attributes
@@ -16,6 +16,7 @@ from cqs.cache.interface import State
 from cqs.changes.notes import note
 from cqs.errors import InvalidParameterValue, MissingParameter, UnsupportedOperation
 from cqs.identity import Mode, Role
+from cqs.jobs import worker_report
 from cqs.message import format_sequence
 from cqs.node import drain, statistics
 from cqs.queue import Queue

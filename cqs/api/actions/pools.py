@@ -14,6 +14,7 @@ from cqs import ids, limits
 from cqs.api.actions import parameters
 from cqs.api.context import Context
 from cqs.changes.notes import note
+from cqs.dead_letter_reason import Failure
 from cqs.errors import (
     InvalidParameterValue,
     MissingParameter,
@@ -21,7 +22,6 @@ from cqs.errors import (
     ReceiptHandleIsInvalid,
     SqsError,
 )
-from cqs.failure import Failure
 from cqs.pool import Limits, Selection, TenantLimits, tenant_of
 from cqs.queue import Queue
 from cqs.service import message_rules

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 from cqs.api.context import Context
 from cqs.errors import AccessDenied, MissingParameter
+from cqs.options.tag_names import PREFIX
 from cqs.queue import Queue
 from cqs.service import tags
 from cqs.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
-from cqs.tag_names import PREFIX
 
 
 async def tag_queue(context: Context, request: TagQueueRequest) -> None:

@@ -20,7 +20,6 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import TypeVar
 
-from cqs import worker_report
 from cqs.action_table import ACTIONS, AWS_ACTIONS, EXTENSIONS, list_needed
 from cqs.auth.policy import parser
 from cqs.auth.policy.conditions import KEYS, SUBSCRIBE_KEYS, Glob, condition
@@ -28,6 +27,7 @@ from cqs.auth.policy.model import Policy, Statement
 from cqs.auth.policy.other_services import MISSING_SNS_ACTION, prune
 from cqs.errors import IdentityError
 from cqs.features import IDENTITY_POLICIES, POLICY_CONDITIONS, Feature
+from cqs.jobs import worker_report
 
 T = TypeVar("T")
 SIZE_MAX = 10_240

@@ -35,7 +35,7 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, Sto
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 SENT = "addresses sent"
 """The kind of announcement that lists messages sent outside their home. Nodes of other versions read it."""

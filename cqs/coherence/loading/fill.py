@@ -51,7 +51,8 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import Background, report_failure, report_success
+from cqs.util.failures import Work, report_failure, report_success
+from cqs.util.tasks import Background
 
 HEAD = 2_000
 """So many ready messages are loaded before a shard serves."""
@@ -61,6 +62,7 @@ FAILURES_MAX = 3
 LOAD_S_MAX, POLL_S = 20.0, 0.01
 """How long a call on a pair waits for a backlog to be loaded, and how often it looks."""
 _log = structlog.get_logger("cqs.fill")
+_WORK = Work("fill", "Some queues are not loaded into the cache, and may deliver nothing.")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -90,7 +92,7 @@ class Filler:
         """Fills the queue's shard in the background, unless that is under way; the store serves receives meanwhile.
         Only a few fills run at a time: after a Redis server has lost hundreds of shards, parallel fills would be too
         slow to renew their holds, and all would start over repeatedly."""
-        self.background.start_in_turn(_name_task(queue), lambda: self.fill(queue))
+        self.background.start_in_turn(_WORK, _name_task(queue), lambda: self.fill(queue))
 
     async def fill(self, queue: Queue, head: int = HEAD) -> None:
         """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
@@ -117,7 +119,7 @@ class Filler:
         """Fills the shard out of turn, and returns when it is ready, or after `wait_s`. Raises CacheUnavailable."""
         until_s, shard = self.clock.monotonic_s() + wait_s, shard_of(queue)
         if (await self.cache.state(shard)).residency is Residency.ABSENT:
-            await self.background.wait_for(_name_task(queue), self.fill(queue), wait_s)
+            await self.background.wait_for(_WORK, _name_task(queue), self.fill(queue), wait_s)
         while (
             await self.cache.state(shard)
         ).residency is Residency.INITIALIZING and self.clock.monotonic_s() < until_s:
@@ -226,7 +228,7 @@ class Filler:
         """Runs `fill_lost` in the background for the queues whose cache server has room, unless it is running."""
         wanted = list(filter(self.has_room, lost))
         if wanted:
-            self.background.start_in_turn("fill what the cache has lost", lambda: self.fill_lost(wanted))
+            self.background.start_in_turn(_WORK, "fill what the cache has lost", lambda: self.fill_lost(wanted))
 
     async def fill_lost(self, lost: Sequence[Queue]) -> None:
         """Fills the queues one after another, for REFILL_S_MAX. After FAILURES_MAX failed fills it raises the last

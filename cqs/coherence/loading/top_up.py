@@ -37,7 +37,8 @@ from cqs.ids import Addresses
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
-from cqs.util.tasks import TURNS_WAITING_MAX, Background, report_success
+from cqs.util.failures import Work, report_success
+from cqs.util.tasks import TURNS_WAITING_MAX, Background
 
 STEP, STEPS_MAX = 20_000, 6
 """The messages of one top-up, and how many top-ups follow each other before other work has its turn."""
@@ -50,6 +51,7 @@ COUNT_MS = 30_000
 COUNTS_AT_ONCE = 2
 AMENDS_MAX = 500
 _log = structlog.get_logger("cqs.fill")
+_WORK = Work("top up", "Some deep queues deliver only what is already cached.")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -74,7 +76,7 @@ class TopUps:
     def start(self, queue: Queue) -> None:
         """Runs `run` in the background, unless that is under way or keeps failing."""
         if self._failures.get(queue.storage_id, 0) < FAILURES_MAX:
-            self.background.start_in_turn(_name_task(queue), lambda: self.run(queue))
+            self.background.start_in_turn(_WORK, _name_task(queue), lambda: self.run(queue))
 
     async def wait(self, queue: Queue) -> bool:
         """Starts a top-up and pauses briefly if more can be expected, after a take found nothing in a partial shard.
@@ -103,7 +105,7 @@ class TopUps:
                 return
             report_success(_name_task(queue))
         if window is not None and self._is_count_due(window.overflow):
-            self.background.start_in_turn(f"count {queue.storage_id}", lambda: self.count(queue))
+            self.background.start_in_turn(_WORK, f"count {queue.storage_id}", lambda: self.count(queue))
 
     def _explain_drop(self, window: Window) -> str:
         """Returns why the shard must be dropped and filled again, or "". Requeued messages stay in the window, however

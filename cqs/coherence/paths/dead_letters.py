@@ -18,7 +18,7 @@ from cqs.clock import Clock
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.paths.transfer import Transfer
-from cqs.failure import Failure
+from cqs.dead_letter_reason import Failure
 from cqs.ids import Addresses
 from cqs.message import Attribute, Message
 from cqs.queue import Queue

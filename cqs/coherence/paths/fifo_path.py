@@ -13,6 +13,7 @@ from typing import cast
 
 import msgspec
 
+from cqs.audit.intent import Intent
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
@@ -25,7 +26,6 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.originals import Originals
 from cqs.errors import OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
-from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

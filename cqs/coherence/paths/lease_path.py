@@ -20,6 +20,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 
+from cqs.audit.faults import STORE_OUTAGE
 from cqs.cache.interface import Outcome, QueueCache, State, Ticket
 from cqs.clock import Clock
 from cqs.coherence.cache_updates import CacheUpdates
@@ -33,7 +34,6 @@ from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
-from cqs.faults import STORE_OUTAGE
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of

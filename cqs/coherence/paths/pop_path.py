@@ -37,6 +37,7 @@ from dataclasses import dataclass
 import structlog
 from msgspec.structs import replace
 
+from cqs.audit.intent import Intent
 from cqs.cache.interface import TOMBSTONE_MS, QueueCache, Received, Taken, TakeRequest
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
@@ -50,7 +51,6 @@ from cqs.coherence.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.event_listener import EventListener
 from cqs.events import Write
-from cqs.intent import Intent
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store

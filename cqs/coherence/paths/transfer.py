@@ -31,6 +31,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
@@ -48,7 +49,6 @@ from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
 from cqs.event_listener import EventListener
-from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.routing import find_shard

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import cast
 
+from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry
 from cqs.cache.sends import Stage
 from cqs.clock import Clock
@@ -40,7 +41,6 @@ from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.events import Write
 from cqs.ids import Addresses
-from cqs.intent import Intent
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

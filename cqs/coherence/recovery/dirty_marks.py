@@ -70,7 +70,7 @@ from cqs.coherence.registry import Registry
 from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 COVER_MS = 600_000
 FRESH_S = 1.0

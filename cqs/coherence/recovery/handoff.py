@@ -36,7 +36,7 @@ from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 REPAIR, REPAIRED = "addresses", "addresses told"
 DROP, DROPPED = "shard", "shard dropped"

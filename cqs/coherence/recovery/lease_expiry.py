@@ -28,7 +28,7 @@ from cqs.coherence.registry import Registry
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 EXPIRY_MS = 1_000
 BATCH = 500

@@ -23,12 +23,14 @@ from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.util.failures import Work
 from cqs.util.tasks import Background
 
 RELEASE_POLL_S, RELEASE_POLLS_MAX = 0.1, 600
 RELEASE_WAIT_S = 2.0
 """How long a receive with an attempt id waits for its messages to be ready again, for the sake of its repeat."""
 _DELIVER, _RELEASE = "deliver", "release"
+_WORK = Work("lost leases", "Messages of failed receives return only after their visibility timeout.")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -102,7 +104,7 @@ class LostLeases:
         an attempt id it raises ServiceUnavailable, so that the client repeats the receive."""
         if not attempt_id or await self._decide(queue, taken, attempt_id, _RELEASE):
             releasing = self._release_after_fill(queue, taken)
-            await self.background.wait_for("release lost leases", releasing, RELEASE_WAIT_S if attempt_id else 0)
+            await self.background.wait_for(_WORK, "release lost leases", releasing, RELEASE_WAIT_S if attempt_id else 0)
         if attempt_id:
             raise ServiceUnavailable(f"The cache of {queue.name} failed during this receive. Repeat it.")
         return []

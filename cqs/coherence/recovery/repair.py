@@ -41,7 +41,7 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.scans import StoreScans
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """The pause between two steps, and its maximum. It grows while a reachable cache refuses them because it is full."""

@@ -60,7 +60,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import DeepScan, StoreScans
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10

@@ -10,8 +10,8 @@ import click
 
 from cqs.client import Client
 from cqs.commands.server_command import Session, server_command, table
-from cqs.failure import Failure, parse_failure
-from cqs.job_body import read_task
+from cqs.dead_letter_reason import Failure, parse_failure
+from cqs.jobs.job_body import read_task
 from cqs.util.terminal import escape_cell, escape_text
 
 PAGE_MAX = 100

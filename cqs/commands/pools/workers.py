@@ -10,8 +10,8 @@ import msgspec
 
 from cqs.client import Client
 from cqs.commands.server_command import Session, server_command, table
+from cqs.jobs.worker_report import QUEUE, read_reports
 from cqs.transfer.pool_calls import PAGE
-from cqs.worker_report import QUEUE, read_reports
 
 _NONE = "No worker reports. Start them with `cqs work --report`."
 

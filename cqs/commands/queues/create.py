@@ -12,7 +12,7 @@ from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
-from cqs.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unknown_tags
 
 
 @server_command

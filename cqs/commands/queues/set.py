@@ -9,7 +9,7 @@ import click
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
 from cqs.commands.server_command import Session, server_command
-from cqs.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unknown_tags
 
 
 @server_command

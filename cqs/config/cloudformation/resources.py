@@ -23,7 +23,7 @@ from cqs.config.topics import FILTER_SCOPES
 from cqs.config.units import convert_attributes
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, TOPIC_NAME
 from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
-from cqs.tag_names import PREFIX
+from cqs.options.tag_names import PREFIX
 from cqs.topic import WEBHOOK_PROTOCOLS
 
 Table = dict[str, Any]

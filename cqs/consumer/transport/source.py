@@ -26,7 +26,7 @@ from cqs.consumer.pools import Location, open_pool
 from cqs.consumer.transport import traces
 from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.transport.producer import send_job
-from cqs.job_id import JOB_ID
+from cqs.jobs.job_id import JOB_ID
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 
 REASON_LENGTH_MAX = 1_000

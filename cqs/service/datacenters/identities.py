@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from cqs.errors import StoreUnavailable
 from cqs.service.engine import Engine
-from cqs.util.tasks import report_failure, report_success
+from cqs.util.failures import report_failure, report_success
 
 PAUSE_S = 10.0
 

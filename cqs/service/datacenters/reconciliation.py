@@ -31,6 +31,7 @@ import structlog
 from msgspec.structs import replace
 
 from cqs import ids
+from cqs.audit.faults import PARTITION
 from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.registry_sync import SYNC_MS
 from cqs.errors import (
@@ -41,7 +42,6 @@ from cqs.errors import (
     StoreUnavailable,
     UnsupportedOperation,
 )
-from cqs.faults import PARTITION
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.service import queue_rules, queue_update
@@ -53,7 +53,7 @@ from cqs.service.queues import draw_uid
 from cqs.store.global_store import GlobalStore, QueueChange
 from cqs.store.interface import READ_AT_ONCE, Move
 from cqs.util.aio import run_concurrently
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 PAUSE_S = 3.0
 NAMES_AT_ONCE = 4

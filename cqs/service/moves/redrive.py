@@ -19,9 +19,11 @@ from cqs.cache.interface import Received, Taken
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
+from cqs.util.failures import Work
 
 WAIT_S = 1.0
 _log = structlog.get_logger("cqs.redrive")
+_WORK = Work("redrive", "Messages that were received too often do not reach their dead-letter queue.")
 
 
 async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) -> bool:
@@ -29,7 +31,9 @@ async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) ->
     they stay and are taken again after their lease. The receive does not fail, and waits WAIT_S at most, since a move
     with an unknown outcome takes as long as the store's outage. Returns False if the move is still in progress."""
     target = engine.registry.dead_letter_queue(queue)
-    return target is None or await engine.background.wait_for("dead_letter", _move(engine, queue, target, dead), WAIT_S)
+    return target is None or await engine.background.wait_for(
+        _WORK, "dead_letter", _move(engine, queue, target, dead), WAIT_S
+    )
 
 
 async def stop_at_damage(engine: Engine, queue: Queue, taken: Taken, attempt_id: str) -> Taken:

@@ -26,9 +26,9 @@ import structlog
 
 from cqs import ids, limits
 from cqs.cache.interface import Received, TakeRequest
+from cqs.dead_letter_reason import remove_failure
 from cqs.errors import CqsError
-from cqs.failure import remove_failure
-from cqs.job_id import keep_job_id
+from cqs.jobs.job_id import keep_job_id
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import revisibility

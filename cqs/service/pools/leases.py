@@ -18,8 +18,8 @@ import msgspec
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.lease_path import QueuePurged
 from cqs.coherence.paths.shard_router import call_by_shard
+from cqs.dead_letter_reason import Failure
 from cqs.errors import QueueDoesNotExist, SqsError
-from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.delete import FENCE_MS

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from cqs.errors import ServiceUnavailable
-from cqs.job_id import remove_job_id
+from cqs.jobs.job_id import remove_job_id
 from cqs.message import Message
 from cqs.pool import pack_sequence, unpack_priority
 from cqs.queue import Queue

@@ -29,7 +29,7 @@ from cqs.service.shards import rules as shard_rules
 from cqs.service.shards.status import Reports, read_reports
 from cqs.sharding.policy import Sample, decide
 from cqs.sharding.routing import is_routed_by_group
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
 """The bounds of the period of measurement, which is a twelfth of the time before a scale-out. No report travels faster

@@ -23,7 +23,7 @@ from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 from cqs.sharding.shard import shard_of
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 STEP_S = 2.0
 GRACE_MS = 2 * NODE_TTL_MS

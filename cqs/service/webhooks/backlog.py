@@ -24,12 +24,14 @@ from cqs.service import counts, queues, send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.topic import WEBHOOK_ACCOUNT, Subscription, Topic, TopicName
+from cqs.util.failures import Work
 
 RETENTION_MS = 14 * 86_400_000
 FAILURE_TAG = "failure"
 HEADING = "AWS.cqs.webhook"
 """The name of the attribute that holds a `Heading`. No publisher may use a name with this prefix."""
 _log = structlog.get_logger("cqs.webhooks")
+_WORK = Work("webhook backlog", "The backlogs of removed webhooks are not deleted.")
 
 
 class Form(StrEnum):
@@ -101,7 +103,7 @@ def discard(engine: Engine, topic: Topic, ended: Iterable[Subscription]) -> None
     """Deletes the queues of subscriptions that have ended, in the background. If a queue is missed, its messages are
     never posted. They expire, and then its sender deletes it."""
     for key in (name_queue(topic, one) for one in ended if one.is_webhook):
-        engine.background.start_in_turn(f"discard {key.name}", partial(_delete, engine, key))
+        engine.background.start_in_turn(_WORK, f"discard {key.name}", partial(_delete, engine, key))
 
 
 async def _delete(engine: Engine, key: QueueName) -> None:

@@ -43,8 +43,8 @@ from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog, confirmation, passwords, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
 from cqs.topic import WEBHOOK_ACCOUNT, Copy, CopyOutcome, Notification, Subscription
+from cqs.util.failures import Work, report_failure
 from cqs.util.fair_semaphore import FairSemaphore, Permit
-from cqs.util.tasks import report_failure
 
 CALLS_MAX = 32
 CALL_BYTES_MIN = 256 << 10
@@ -58,6 +58,7 @@ AGE_DAYS_MAX = backlog.RETENTION_MS // 86_400_000 - 1
 WAIT_S, PAUSE_S, REPORT_S, CLEAN_UP_S = 20, 1, 10, 600
 USER_AGENT = "Amazon Simple Notification Service Agent"
 _log = structlog.get_logger("cqs.webhooks")
+_REPORT = Work("webhook status", "The state of webhooks is not saved.")
 
 
 class NoAnswer(Exception):
@@ -174,7 +175,7 @@ class Sender:
                     else tags.untag(engine, queue, [FAILURE_TAG])
                 )
 
-        engine.background.start_in_turn(f"report {queue.name}", store)
+        engine.background.start_in_turn(_REPORT, f"report {queue.name}", store)
 
     async def _start_calls(self, group: asyncio.TaskGroup) -> float:
         """Waits for a message, or takes more of a backlog, and starts their calls. Returns how long to pause.

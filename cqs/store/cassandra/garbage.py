@@ -26,7 +26,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Write, whole
 from cqs.store.cassandra.tombstones import SAMPLE_ROW
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 LATE_MS = 10_000
 """Nodes whose clocks are this far ahead may write to the storage id until they hear of the purge; anything later ends

@@ -18,7 +18,7 @@ import structlog
 from cqs.clock import Clock
 from cqs.store.cassandra.leases import MINUTE_MS
 from cqs.store.interface import Lease
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 KEPT_MAX = 100_000
 """The maximum number of leases in memory, at 0.4 kB each. Further ones are written at once."""

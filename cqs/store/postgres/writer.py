@@ -23,7 +23,7 @@ from cqs.store.postgres.connection import Connection, Rows
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.term import Term
 from cqs.store.tombstones import Tombstones
-from cqs.util.tasks import report_failure
+from cqs.util.failures import report_failure
 
 SEQUENCES_AHEAD = 1_000 << SEQUENCE_MS_SHIFT
 """The stored bound of FIFO sequences is raised by a second's worth, so that few commits rewrite its row."""

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from cqs.admin.routes import ROUTES, Page
-from cqs.worker_report import QUEUE
+from cqs.jobs.worker_report import QUEUE
 from tests.console.browser.eye import DESK, NARROW, PHONE, Eye
 from tests.console.browser.world import ACCOUNT, client
 from tests.needs import needs

@@ -9,8 +9,8 @@ import pyarrow as pa
 import pytest
 
 from cqs import ids
-from cqs.census import build_census, decode_census, encode_census
-from cqs.faults import CRASH, Fault
+from cqs.audit.census import build_census, decode_census, encode_census
+from cqs.audit.faults import CRASH, Fault
 from spark_jobs.checks.evidence import Doubt, Evidence
 from spark_jobs.checks.fifo import TIMELINE_ORDER, _check_group
 from spark_jobs.checks.messages import add_steps, judge_batches

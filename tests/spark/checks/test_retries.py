@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from cqs.audit.intent import Intent
 from cqs.events import Found, Write
-from cqs.intent import Intent
 from cqs.invocation import Invocation
 from spark_jobs.audit import Rules, audit
 from spark_jobs.replay.recording import Selection, read_recording, read_source

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from cqs.faults import CACHE_LOST, Fault
+from cqs.audit.faults import CACHE_LOST, Fault
 from cqs.ids import first_at, text_of
 from spark_jobs.checks.evidence import Doubt, Evidence
 from spark_jobs.checks.messages import judge_message

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import msgspec
 
-from cqs.census import build_census, encode_census
+from cqs.audit.census import build_census, encode_census
 from cqs.ids import first_at
 from spark_jobs.checks.accounts import COUNTS
 from spark_jobs.checks.evidence import Evidence

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from cqs.faults import CACHE_LOST, Fault
+from cqs.audit.faults import CACHE_LOST, Fault
 from cqs.ids import ms_of, text_of
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cqs import faults
+from cqs.audit import faults
+from cqs.audit.faults import Redelivery, merge_faults
 from cqs.errors import OutcomeUnknown
-from cqs.faults import Redelivery, merge_faults
 from cqs.node import bootstrap
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of

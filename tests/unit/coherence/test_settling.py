@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from cqs.audit.intent import Intent
 from cqs.coherence import settling
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.events import Found, Write
-from cqs.intent import Intent
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.service.moves import runner, tasks

@@ -16,11 +16,11 @@ from zlib import crc32
 import pytest
 from msgspec.structs import replace
 
+from cqs.audit.faults import CRASH, Fault, Redelivery, decode_faults
+from cqs.audit.intent import Intent
 from cqs.clock import SystemClock
 from cqs.events import EventName, Found, Line, Write
-from cqs.faults import CRASH, Fault, Redelivery, decode_faults
 from cqs.ids import texts_of
-from cqs.intent import Intent
 from cqs.journal import spool
 from cqs.journal.files import find_files, finish_leftovers
 from cqs.journal.journal import Journal

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cqs.audit.intent import Intent
 from cqs.cache.interface import Received
 from cqs.events import Write
-from cqs.intent import Intent
 from cqs.invocation import Invocation
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 

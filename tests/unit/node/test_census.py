@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.census import MESSAGES_MAX, decode_census
+from cqs.audit.census import MESSAGES_MAX, decode_census
 from cqs.cluster.cluster import build_standalone
 from cqs.errors import StoreUnavailable
 from cqs.events import NOTHING_COUNTED_MS
@@ -288,7 +288,10 @@ async def test_a_failing_census_claims_nothing_and_degrades_the_node_until_it_wo
     node.bench.store.fail("find", StoreUnavailable("away"), times=3)
     async with node.running(failures):
         assert not await node.let_run(150_000)
-        assert (list(failures.list_troubles()), node.counted_ms) == (["census"], NOTHING_COUNTED_MS)
+        assert ([one.works[0].name for one in failures.list_troubles()], node.counted_ms) == (
+            ["census"],
+            NOTHING_COUNTED_MS,
+        )
         assert await node.let_run(60_000)
         assert not failures.list_troubles()
 

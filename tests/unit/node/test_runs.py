@@ -10,11 +10,11 @@ from unittest.mock import patch
 
 import pytest
 
+from cqs.audit.runs import Run, decode_runs, keep_latest
 from cqs.cluster.cluster import build_clustered, build_standalone
 from cqs.errors import StoreUnavailable
 from cqs.journal.options import JournalOptions
 from cqs.node.runs import ENDED_KEPT, REPEAT_S, RunRecorder
-from cqs.runs import Run, decode_runs, keep_latest
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock

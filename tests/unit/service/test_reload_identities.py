@@ -15,7 +15,7 @@ async def test_reads_that_keep_failing_are_a_trouble_until_one_succeeds():
     failures = Failures(clock.monotonic_s)
 
     async def reload():
-        troubles.append(list(failures.list_troubles()))
+        troubles.append([one.works[0].name for one in failures.list_troubles()])
         if len(troubles) <= 3:
             raise StoreUnavailable("The read timed out.")
         if len(troubles) == 5:

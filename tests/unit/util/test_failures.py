@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 
 import pytest
@@ -10,11 +9,12 @@ import pytest
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from cqs.util.failures import RETRY_S, SUBJECTS_MAX, Failures
-from cqs.util.tasks import keep_running, report_failure
+from cqs.util.failures import RETRY_S, STORE, SUBJECTS_MAX, Failures, Work, report_failure
+from cqs.util.loops import DONE, Loop
 from tests.engine import make_bench
 
 REFUSED = StoreUnavailable("A guardrail is violated.")
+FILL, SWEEP = Work("fill", "Nothing is filled."), Work("sweep", "Nothing is swept.")
 
 
 @pytest.fixture
@@ -33,8 +33,8 @@ def failures(clock):
 async def test_only_repeated_and_lasting_failures_are_a_trouble(clock, failures, times, pause_s, is_trouble):
     for _ in range(times):
         await clock.sleep(pause_s)
-        failures.record("fill", 1, "no")
-        failures.clear("fill", 2)
+        failures.record(FILL, 1, "no")
+        failures.clear(FILL, 2)
 
     assert bool(failures.list_troubles()) is is_trouble
     await clock.sleep(RETRY_S)
@@ -45,10 +45,10 @@ async def test_many_failing_queues_hide_no_other_work(clock, failures):
     for _ in range(3):
         await clock.sleep(10)
         for queue in range(2 * SUBJECTS_MAX):
-            failures.record("fill", queue, "no")
-        failures.record("sweep", 1, "no")
+            failures.record(FILL, queue, "no")
+        failures.record(SWEEP, 1, "no")
 
-    assert failures.list_troubles().keys() == {"fill", "sweep"}
+    assert [one.works for one in failures.list_troubles()] == [(FILL,), (SWEEP,)]
 
 
 async def test_a_fill_that_keeps_failing_is_a_trouble_until_it_succeeds(clock, failures, monkeypatch):
@@ -69,7 +69,8 @@ async def test_a_fill_that_keeps_failing_is_a_trouble_until_it_succeeds(clock, f
     monkeypatch.setattr(bench.store, "scan", refuse)
     for _ in range(3):
         await fill(partial(filler.start_lost, [queue]))
-    assert failures.list_troubles() == {"fill": f"Background work keeps failing (fill): {REFUSED}"}
+    (trouble,) = failures.list_troubles()
+    assert trouble.describe().endswith(f"deliver nothing. Background work keeps failing (fill): {REFUSED}")
 
     monkeypatch.undo()
     await fill(partial(filler.start, queue))
@@ -86,33 +87,39 @@ async def test_a_repair_that_keeps_failing_is_a_trouble_until_it_succeeds(clock,
     bench.cache.fail("put", ValueError("a body"), times=3)
 
     seen = []
-    for _ in range(4):
-        await clock.sleep(10)
-        await asyncio.create_task(keep_running(clock, bench.engine.coherence.repair.step, failures))
-        seen.append(failures.list_troubles())
 
-    assert seen == [{}, {}, {"repair": "Background work keeps failing (repair): unexpected ValueError"}, {}]
+    async def step():
+        await bench.engine.coherence.repair.step()
+        seen.append([one.reason for one in failures.list_troubles()])
+        return DONE if len(seen) == 4 else None
 
+    with failures.collect():
+        await Loop("repair", "", step, 10, clock).run()
 
-async def test_a_loop_that_keeps_dying_is_a_trouble(clock, failures):
-    errors = [REFUSED] * 30
-
-    async def loop():
-        if errors:
-            raise errors.pop()
-
-    await asyncio.create_task(keep_running(clock, loop, failures))
-
-    (trouble,) = failures.list_troubles().values()
-    assert trouble.endswith(str(REFUSED))
+    assert seen == [[], [], ["unexpected ValueError"], []]
 
 
 async def test_a_queue_that_another_data_centre_serves_is_no_trouble(clock, failures):
-    async def loop():
-        for _ in range(5):
-            await clock.sleep(10)
-            report_failure(CacheUnavailable("Another data centre serves this queue."))
+    seen = []
 
-    await asyncio.create_task(keep_running(clock, loop, failures))
+    def step():
+        report_failure(CacheUnavailable("Another data centre serves this queue."))
+        seen.append(failures.list_troubles())
+        return DONE if len(seen) == 5 else None
 
+    with failures.collect():
+        await Loop("repair", "", step, 10, clock).run()
+
+    assert seen == [[]] * 5
+
+
+async def test_all_work_that_fails_for_the_store_is_one_trouble(clock, failures):
+    for _ in range(3):
+        await clock.sleep(10)
+        for number in range(30):
+            failures.record(Work(f"{number:02}", f"No {number}."), "", "It is down.", STORE)
+
+    (trouble,) = failures.list_troubles()
+    assert trouble.describe().startswith("No 0. No 1. No 2. No 3. No 4. 25 more kinds of work are affected. Background")
+    failures.excuse(STORE)
     assert not failures.list_troubles()

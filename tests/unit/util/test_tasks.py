@@ -10,6 +10,7 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.sharding.shard import shard_of
 from cqs.util import tasks as background_module
+from cqs.util.failures import Work
 from cqs.util.tasks import TURNS_AT_ONCE, Background
 from tests.engine import make_bench
 from tests.waiting import yield_until
@@ -38,13 +39,14 @@ class Works:
         self._gates[name].set()
 
 
+KIND = Work("tests", "Nothing is tested.")
 NAMES = [f"fill {number}" for number in range(TURNS_AT_ONCE + 2)]
 
 
 async def test_a_few_run_at_a_time_and_the_others_in_their_turn() -> None:
     background, works = Background(), Works()
     for name in NAMES * 2:
-        background.start_in_turn(name, works.make(name))
+        background.start_in_turn(KIND, name, works.make(name))
     await yield_until(lambda: works.running == NAMES[:TURNS_AT_ONCE])
 
     works.end(NAMES[1])
@@ -52,7 +54,7 @@ async def test_a_few_run_at_a_time_and_the_others_in_their_turn() -> None:
     for name in [NAMES[0], *NAMES[2:TURNS_AT_ONCE]]:
         works.end(name)
     await yield_until(lambda: works.running == NAMES[TURNS_AT_ONCE:])
-    background.start_in_turn(NAMES[0], works.make(NAMES[0]))
+    background.start_in_turn(KIND, NAMES[0], works.make(NAMES[0]))
     await yield_until(lambda: NAMES[0] in works.running)
 
     for name in list(works.running):
@@ -64,7 +66,7 @@ async def test_a_few_run_at_a_time_and_the_others_in_their_turn() -> None:
 async def test_what_waits_for_its_turn_holds_no_stop_up() -> None:
     background, works = Background(), Works()
     for name in NAMES:
-        background.start_in_turn(name, works.make(name))
+        background.start_in_turn(KIND, name, works.make(name))
     await yield_until(lambda: len(works.running) == TURNS_AT_ONCE)
     for name in list(works.running):
         works.end(name)
@@ -77,7 +79,7 @@ async def test_what_waits_for_its_turn_holds_no_stop_up() -> None:
 async def test_work_that_never_ends_is_not_waited_for_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background_module, "DRAIN_S_MAX", 0.0)
     background, works = Background(), Works()
-    background.start_in_turn("hanging", works.make("hanging"))
+    background.start_in_turn(KIND, "hanging", works.make("hanging"))
     await yield_until(lambda: works.running == ["hanging"])
 
     await background.drain()
@@ -92,7 +94,7 @@ async def test_no_more_is_begun_that_somebody_waits_for_when_much_of_it_goes_on(
     background, works = Background(), Works()
 
     for name in ("first", "second", "third"):
-        assert not await background.wait_for(name, works.make(name)(), 0.0)
+        assert not await background.wait_for(KIND, name, works.make(name)(), 0.0)
     await yield_until(lambda: works.running == ["first", "second"])
 
     for name in list(works.running):

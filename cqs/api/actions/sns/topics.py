@@ -10,10 +10,10 @@ from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
+from cqs.options.tag_names import UNFINISHED
 from cqs.service.topics import permissions, portability, rules, topics
 from cqs.service.webhooks import policy
 from cqs.shapes import topics as shapes
-from cqs.tag_names import UNFINISHED
 from cqs.topic import Topic, TopicName
 
 

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from cqs import faults
-from cqs.faults import Fault, Redelivery, encode_faults, merge_faults
+from cqs.audit import faults
+from cqs.audit.faults import Fault, Redelivery, encode_faults, merge_faults
 from cqs.layout import derive_uid
 
 

@@ -8,9 +8,9 @@ from structlog.testing import capture_logs
 
 import cqs
 from cqs.config import load
+from cqs.options.tag_names import KNOWN, describe_unknown_tags
 from cqs.queue import QueueName
 from cqs.service import queues, tags
-from cqs.tag_names import KNOWN, describe_unknown_tags
 from tests.engine import ACCOUNT, make_bench
 
 

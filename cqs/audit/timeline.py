@@ -18,7 +18,7 @@ from typing import get_args
 
 import msgspec
 
-from cqs.statement import WINDOW_MS, Counts, Example, Incident, Statement, Status, Window, WindowVerdict
+from cqs.audit.statement import WINDOW_MS, Counts, Example, Incident, Statement, Status, Window, WindowVerdict
 
 COLUMNS_MAX = 36
 COLUMNS_PER_TICK = 4
