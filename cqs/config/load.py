@@ -98,17 +98,19 @@ def load_schema(
         given = {name: Given(value, given["testing"].origin) for name, value in testing.IMPLIED.items()} | given
     origins = {name: given[name].origin if name in given else "default" for name in known}
     parts: dict[str, dict[str, Any]] = {section: {} for section, _ in sections(schema)}
+    chosen: dict[str, Any] = {}
     for setting in known.values():
-        parts[setting.section][setting.field] = (
-            _read(setting, given[setting.name]) if setting.name in given else setting.default
-        )
+        value = _read(setting, given[setting.name]) if setting.name in given else setting.default
+        chosen[setting.name] = parts[setting.section][setting.field] = value
     warnings += [
         f'{name}: {one.value} ({one.origin}) means {one.value} bytes; add a unit, as in "{one.value}MB"'
         for name, one in given.items()
         if _lacks_unit(known[name], one.value)
     ]
+    if chosen.get("retry_dedup") == "on" and chosen["strict"]:
+        warnings.append("retry_dedup: ignored, because strict turns it off")
     built = {section: section_class(**parts[section]) for section, section_class in sections(schema)}
-    account = parts[known["account"].section][known["account"].field] if "account" in known else ""
+    account = chosen.get("account", "")
     queues = read_queues(queue_tables, f"file {path}", account, frozenset(known))
     topics = read_topics(topic_tables, f"file {path}", account, frozenset(known))
     for queue in queues:

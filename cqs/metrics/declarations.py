@@ -304,7 +304,7 @@ REQUESTS = _declare(
 RETRIES = _declare(
     "cqs_retries_recognized_total",
     Kind.COUNTER,
-    "Messages of calls that an SDK repeated, and that took effect once. Batches are included. "
+    "Messages in retries that were answered from their first attempt, in batches too. "
     "SendMessage also counts the copies of a publish, but no FIFO messages.",
     labels=("action",),
 )
