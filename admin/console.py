@@ -125,7 +125,7 @@ def make_console(
     resources = resources or Resources()
 
     def has_older_peer() -> bool:
-        return any(SEALED_SECRETS.name not in node.features for node in engine.cluster.membership.others)
+        return bool(engine.cluster.membership.find_others_without(SEALED_SECRETS))
 
     return Console(
         engine=engine,

@@ -96,7 +96,7 @@ class Cluster:
         if not may_recall:
             await self.membership.refresh()
         everywhere = [self.membership.others, *(await self.read_remote_nodes()).values()]
-        return [node.name for nodes in everywhere for node in nodes if feature.name not in node.features]
+        return [node.name for nodes in everywhere for node in nodes if not node.knows(feature)]
 
     async def require(self, feature: Feature) -> None:
         """Raises UnsupportedOperation while a node is alive that lacks the feature; StoreUnavailable."""

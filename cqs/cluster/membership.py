@@ -24,6 +24,7 @@ from cqs.cluster.failover import filter_serving, find_unreaching
 from cqs.cluster.roster import Roster
 from cqs.cluster.server_lists import ServerLists
 from cqs.errors import CqsError, Deposed, ServiceUnavailable
+from cqs.features import Feature
 from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerState
 from cqs.store.coordination import Coordination, Node, keep_newest
@@ -80,6 +81,10 @@ class Membership:
     def is_settled(self) -> bool:
         """Whether no change of the cache servers waits for the next heartbeats."""
         return self._lists is None or self._lists.is_settled
+
+    def find_others_without(self, feature: Feature) -> list[str]:
+        """Returns the names of the other nodes whose version lacks the feature, as of the last heartbeat."""
+        return [node.name for node in self.nodes if node.name != self.me.name and not node.knows(feature)]
 
     async def send_heartbeat(self) -> None:
         """Announces this node, and reads the other nodes and the store's clock. While a rival (a node with another

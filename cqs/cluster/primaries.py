@@ -72,7 +72,7 @@ def choose_primary(server: ListedServer, nodes: Sequence[Node]) -> str:
     older version uses whatever it reaches, so the oldest of those decides alone."""
     voters = [node for node in nodes if _get_process(node, server.name)]
     voters.sort(key=lambda node: (node.started_ms, node.name))
-    older = [node for node in voters if node.is_open and LISTED_PRIMARIES.name not in node.features]
+    older = [node for node in voters if node.is_open and not node.knows(LISTED_PRIMARIES)]
     votes = Counter(node.run_ids[server.name] for node in older[:1] or voters)
     return max(votes, key=votes.__getitem__, default=server.primary)
 
@@ -81,7 +81,7 @@ def revise_primaries(servers: ServerList, nodes: Sequence[Node]) -> ServerList |
     """Returns the next revision if any primary changes. Shards keep their term if a primary is listed for the first
     time and no node reaches another, or if a node's version can't follow the list."""
     changed, renewed = [], []
-    is_followed = all(LIVE_SERVERS.name in node.features for node in nodes)
+    is_followed = all(node.knows(LIVE_SERVERS) for node in nodes)
     for name, server in servers.listed.items():
         if (primary := choose_primary(server, nodes)) != server.primary:
             changed.append(replace(server, primary=primary))
@@ -93,5 +93,5 @@ def revise_primaries(servers: ServerList, nodes: Sequence[Node]) -> ServerList |
 
 def _get_process(node: Node, name: str) -> str:
     """Returns the run id that the node reaches by this name, or "" if it reaches none."""
-    is_outdated = name in node.lost and LISTED_PRIMARIES.name not in node.features
+    is_outdated = name in node.lost and not node.knows(LISTED_PRIMARIES)
     return "" if is_outdated else node.run_ids.get(name, "")

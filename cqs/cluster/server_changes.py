@@ -127,8 +127,7 @@ async def _check_changeable(cluster: Cluster) -> Router:
             "redis, and restart this server."
         )
     await cluster.membership.refresh()
-    older = [node.name for node in cluster.membership.others if LIVE_SERVERS.name not in node.features]
-    if older:
+    if older := cluster.membership.find_others_without(LIVE_SERVERS):
         raise UnsupportedOperation(f"The list stays as configured until these nodes are upgraded: {', '.join(older)}.")
     return cluster.router
 

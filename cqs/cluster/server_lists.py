@@ -92,7 +92,7 @@ class ServerLists:
         """Updates the router from the other nodes' heartbeats, and stores a new list if the configuration or a new
         primary calls for one. `others` were read after `read`; the heartbeat before that holds until `until_s`."""
         router, users = self.router, [node for node in others if node.servers]
-        rivals = [node for node in users if LIVE_SERVERS.name not in node.features and node.servers != router.list.text]
+        rivals = [node for node in users if not node.knows(LIVE_SERVERS) and node.servers != router.list.text]
         winner = next((node for node in rivals if _has_precedence(node, me, router.list.text)), None)
         self._is_giving_way = winner is not None
         if winner is not None:

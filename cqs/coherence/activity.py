@@ -133,7 +133,7 @@ class Activity:
             with contextlib.suppress(CqsError):
                 if is_due or self.cluster.maintenance.is_held:
                     await self.read(may_recall=True)
-                elif any(ACTIVITY_MARKS.name not in node.features for node in self.cluster.membership.others):
+                elif self.cluster.membership.find_others_without(ACTIVITY_MARKS):
                     self._note_older_node()
             await self.clock.sleep(POLL_S)
             is_due = self.cluster.membership.is_turn(POLL_S)

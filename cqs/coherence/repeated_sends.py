@@ -98,7 +98,7 @@ class RepeatedSends:
         repeats = [one for one in list_repeats(messages) if _may_discard(one)]
         if not repeats:
             return {}
-        if any(RECENT_SENDS.name not in node.features for node in self.cluster.membership.others):
+        if self.cluster.membership.find_others_without(RECENT_SENDS):
             await self._exchange(queue, repeats, Stage.KEPT, is_everywhere=True)
             return {}
         withdrawn, decided = {}, dict[Stage, list[Message]]()

@@ -23,6 +23,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.clock import Clock
+from cqs.features import Feature
 from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerList
 
@@ -72,6 +73,10 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     def incarnation(self) -> str:
         """Distinguishes this node from its earlier incarnations, even if its clock was set back in between."""
         return f"{self.name} {self.started_ms}"
+
+    def knows(self, feature: Feature) -> bool:
+        """Returns whether the node's version has the feature."""
+        return feature.name in self.features
 
 
 def is_older(node: Node, other: Node) -> bool:

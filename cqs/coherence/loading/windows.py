@@ -35,8 +35,7 @@ class Windows:
     @property
     def is_on(self) -> bool:
         """Whether all nodes that share the cache support windows."""
-        others = self.cluster.membership.others
-        return not others or all([WINDOWS.name in node.features for node in others])
+        return not self.cluster.membership.find_others_without(WINDOWS)
 
     def choose_size(self, queue: Queue, has_groups: bool) -> int:
         """Returns the window size to pass to a put, or 0 while windows can't be used."""

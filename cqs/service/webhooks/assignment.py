@@ -75,5 +75,5 @@ class Assignment:
             f"{datacenter}/{node.name}"
             for datacenter, nodes in everywhere.items()
             for node in nodes
-            if node.is_open and not node.is_draining and WEBHOOKS.name in node.features
+            if node.is_open and not node.is_draining and node.knows(WEBHOOKS)
         }
