@@ -191,15 +191,10 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
 
 def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
     """Returns the engine's background loops; they run for ever."""
-    coherence = engine.coherence
     loops: list[Loop] = [
         partial(heartbeat.run, engine),
         partial(heartbeat.run_work, engine),
-        coherence.marks.run,
-        coherence.activity.run,
         partial(revisibility.run, engine),
-        coherence.repair.run,
-        coherence.lease_expiry.run,
         partial(move_runner.run, engine),
         partial(reconciliation.run, engine),
         partial(reload_identities, engine),
@@ -207,14 +202,9 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         partial(kept.run, engine),
         partial(autoscaler.run, engine),
         partial(statistics.run, engine),
-        coherence.sweep.run,
-        coherence.replaced_copies.run,
-        coherence.idle.run,
-        coherence.expiry.run,
-        coherence.deadlines.run,
-        coherence.damaged.run,
     ]
-    return [keep_running(engine.clock, loop, engine.background.failures) for loop in loops]
+    core = [loop.run() for loop in engine.coherence.build_loops()]
+    return [*(keep_running(engine.clock, loop, engine.background.failures) for loop in loops), *core]
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,10 +276,9 @@ class _Server:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
             census = CensusRecorder(self.engine, self.journal)
             own.append(keep_running(self.engine.clock, census.run, self.engine.background.failures))
-            record_faults = partial(self.engine.coherence.faults.run, self.backend.poll_failure)
-            own.append(keep_running(self.engine.clock, record_faults))
+            own.append(self.engine.coherence.faults.build_loop(self.backend.poll_failure).run())
         if settler := self.engine.coherence.intents.settler:
-            own.append(keep_running(self.engine.clock, settler.run))
+            own.append(settler.build_loop().run())
         return [*build_loops(self.engine), *own]
 
 

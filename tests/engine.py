@@ -247,9 +247,25 @@ async def no_pause(_):
 
 
 async def sleeping(engine, pause, work):
-    """Awaits `work`, and calls `pause(ms)` instead of each sleep on the engine's clock."""
-    with mock.patch.object(engine.clock, "sleep", lambda duration_s: pause(round(duration_s * 1_000))):
-        return await work
+    """Awaits `work`, and calls `pause(ms)` instead of each sleep on the engine's clock. A pause may cancel the work by
+    raising CancelledError."""
+
+    async def sleep(duration_s):
+        try:
+            await pause(round(duration_s * 1_000))
+        except asyncio.CancelledError:
+            running.cancel()
+            raise
+
+    with mock.patch.object(engine.clock, "sleep", sleep):
+        running = asyncio.ensure_future(work)
+        return await running
+
+
+async def run_loop(engine, name):
+    """Runs the core's loop of this name."""
+    (loop,) = [loop for loop in engine.coherence.build_loops() if loop.name == name]
+    await loop.run()
 
 
 async def make_bench(

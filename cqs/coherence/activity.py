@@ -23,7 +23,6 @@ a period after, all queues are swept and counted.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from zlib import crc32
@@ -35,10 +34,12 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.registry import Registry
-from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import ACTIVITY_MARKS
 from cqs.queue import Queue
 from cqs.store.coordination import PERIOD_MS
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 
 POLL_S = 5.0
 RETRY_S = 10.0
@@ -62,6 +63,7 @@ class Activity:
         self._were_active: tuple[set[int], set[int]] = set(), set()
         """The active queues just before each of the last two reads, the earlier set first."""
         self._retry_s = self._complete_s = float("-inf")
+        self._has_polled = False
 
     def __contains__(self, queue: Queue) -> bool:
         """Returns whether the queue is active: it may hold messages, as far as this node knows."""
@@ -126,17 +128,17 @@ class Activity:
         elif queue.storage_id not in self._marked and snapshot.state.residency is not Residency.INITIALIZING:
             self._active.discard(queue.storage_id)
 
-    async def run(self) -> None:
-        """Polls the marks for ever. An unreachable store is reported by the heartbeat."""
-        is_due = True
-        while True:
-            with contextlib.suppress(CqsError):
-                if is_due or self.cluster.maintenance.is_held:
-                    await self.read(may_recall=True)
-                elif self.cluster.membership.find_others_without(ACTIVITY_MARKS):
-                    self._note_older_node()
-            await self.clock.sleep(POLL_S)
-            is_due = self.cluster.membership.is_turn(POLL_S)
+    def build_loop(self) -> Loop:
+        effect = "Queues that other nodes send to may not be counted."
+        return Loop("activity marks", effect, self._poll, POLL_S, self.clock, first_s=0)
+
+    async def _poll(self) -> None:
+        is_due, self._has_polled = not self._has_polled or self.cluster.membership.is_turn(POLL_S), True
+        if is_due or self.cluster.maintenance.is_held:
+            with isolate("marks"):  # A poll outside this node's turn must not count as its success.
+                await self.read(may_recall=True)
+        elif self.cluster.membership.find_others_without(ACTIVITY_MARKS):
+            self._note_older_node()
 
     def _note_older_node(self) -> None:
         self._complete_s = self.clock.monotonic_s() + PERIOD_MS / 1_000

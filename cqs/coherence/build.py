@@ -63,6 +63,7 @@ from cqs.message import Attribute
 from cqs.metrics.node import NodeMetrics
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
+from cqs.util.loops import Loop
 from cqs.util.tasks import Background
 
 
@@ -487,3 +488,12 @@ class Coherence:
             transfer=self.transfer,
             read_pool_sequence=read_pool_sequence,
         )
+
+    def build_loops(self) -> list[Loop]:
+        """Returns the background work that every engine runs."""
+        parts = self.activity, self.repair, self.lease_expiry, self.expiry, self.damaged
+        loops = [part.build_loop() for part in parts]
+        if self.sweep.cluster.is_standalone:
+            return [*loops, self.idle.build_loop(), self.deadlines.build_loop()]
+        searches = [self.replaced_copies.build_loop()] if self.repeats.is_on else []
+        return [self.marks.build_loop(), *loops, *self.sweep.build_loops(), *searches]

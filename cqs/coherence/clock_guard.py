@@ -14,15 +14,16 @@ A pair goes by the database's clock. Its lead over the machine's is doubted too,
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 import structlog
 
 from cqs.clock import Clock
-from cqs.errors import CqsError
 from cqs.store.interface import ClockState, Store
+from cqs.util.failures import isolate
 
 JUMP_MS, GAP_MS, HOLD_MS = 60_000, 3_600_000, 6 * 3_600_000
+RETRY_S = 180.0
+"""A save that has failed is repeated within this time."""
 _log = structlog.get_logger("cqs.expiry")
 
 
@@ -86,7 +87,7 @@ class ClockGuard:
         state = self._read_jumps()
         if not self.set_back_ms and abs(state.now_ms - self._saved.now_ms) >= every_ms:
             self._saved = state
-            with suppress(CqsError):
+            with isolate("clock", retry_s=RETRY_S):
                 await self._store.save_clock(state)
 
     def _measure_offset_ms(self) -> int:

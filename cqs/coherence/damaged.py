@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 import structlog
@@ -22,10 +21,11 @@ from cqs.clock import Clock
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.registry import Registry
-from cqs.errors import CqsError
 from cqs.queue import Queue, QueueName
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 from cqs.util.plural import counted
 
 CHECK_S = 5.0
@@ -64,11 +64,9 @@ class DamagedMessages:
             "lists and deletes such messages."
         )
 
-    async def run(self) -> None:
-        """Calls `check` every CHECK_S, for ever."""
-        while True:
-            await self.clock.sleep(CHECK_S)
-            await self.check()
+    def build_loop(self) -> Loop:
+        effect = "Damaged messages are not logged, and do not expire."
+        return Loop("damaged messages", effect, self.check, CHECK_S, self.clock)
 
     async def check(self) -> None:
         """Logs newly found damaged messages, has expired ones deleted, and forgets those that are gone."""
@@ -80,7 +78,7 @@ class DamagedMessages:
                 continue
             self.idle.mark_written(shard_of(queue))  # An export takes an idle queue for empty.
             for start in range(0, len(addresses), CHECKED_AT_ONCE):
-                with suppress(CqsError):
+                with isolate(f"{storage_id}+{start}"):
                     await self._check(queue, addresses[start : start + CHECKED_AT_ONCE])
 
     async def _check(self, queue: Queue, addresses: Sequence[int]) -> None:

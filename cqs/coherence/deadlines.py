@@ -16,7 +16,6 @@ Leases by the new time can't be told from those by the old. So none is given or 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -29,10 +28,11 @@ from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.registry import Registry
-from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store, Stored
+from cqs.util.failures import isolate, report_progress
+from cqs.util.loops import Loop
 
 CHECK_S = 1.0
 SAVE_MS = 60_000
@@ -69,12 +69,9 @@ class Deadlines:
         self.guard.look()
         return self.guard.set_back_ms > 0
 
-    async def run(self) -> None:
-        """Checks for ever; returns at once on a node with peers."""
-        while self.cluster.is_standalone:
-            await self.clock.sleep(CHECK_S)
-            with suppress(CqsError):
-                await self.check()
+    def build_loop(self) -> Loop:
+        effect = "If the clock is set back, delays and visibility timeouts may end late."
+        return Loop("deadlines", effect, self.check, CHECK_S, self.clock)
 
     async def check(self) -> None:
         """Corrects what is left, and stores the time."""
@@ -98,9 +95,11 @@ class Deadlines:
             await self._reload()
 
     async def _correct_leases(self, queue: Queue, by_ms: int) -> None:
+        report_progress()
         self._stale.add(queue.storage_id)
         await self.store.lease(queue, [])  # Leases that were handed over earlier are written by then.
         async for page in self.store.scan(queue, self._starts.get(queue.storage_id, 0)):
+            report_progress()
             now_ms = self.clock.now_ms()
             if leases := [lease for one in page if (lease := self._correct(queue, one, now_ms, by_ms))]:
                 await self.store.lease(queue, leases)
@@ -120,7 +119,7 @@ class Deadlines:
 
     async def _reload(self) -> None:
         for storage_id in sorted(self._stale):
-            with suppress(CqsError):
+            with isolate(storage_id):
                 if (queue := self.registry.of_storage(storage_id)) is not None:
                     await self.filler.reload(queue)
                 self._stale.discard(storage_id)

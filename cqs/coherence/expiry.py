@@ -19,7 +19,6 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from typing import NamedTuple
@@ -48,7 +47,8 @@ from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged
 from cqs.store.interface import Store, Stored
 from cqs.store.scans import StoreScans
-from cqs.util.failures import Work
+from cqs.util.failures import Work, isolate
+from cqs.util.loops import Loop
 from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
@@ -135,27 +135,26 @@ class Expiry:
             self._failed_ms = None
             self.background.start_in_turn(_WORK, "delete_expired", self.remove_pending)
 
-    async def run(self) -> None:
-        """Calls `check` every CHECK_S, for ever."""
-        while True:
-            await self.clock.sleep(CHECK_S)
-            with suppress(CqsError):
-                await self.check()
+    def build_loop(self) -> Loop:
+        effect = "Expired messages that were held back stay where they are."
+        return Loop("held messages", effect, self.check, CHECK_S, self.clock)
 
     async def check(self) -> None:
-        """Reloads the shards with held messages whose reason for being held has changed. Raises CacheUnavailable,
-        StoreUnavailable, OutcomeUnknown; they stay held then."""
+        """Reloads the shards with held messages whose reason for being held has changed. If that fails, they stay
+        held."""
         for storage_id, hold in list(self._held.items()):
             queue = self.registry.of_storage(storage_id)
             if queue is None:
                 del self._held[storage_id]
-            elif hold != self._build_hold(queue):
-                del self._held[storage_id]
-                try:
-                    await self.reload(queue)
-                except Exception:
-                    self._held[storage_id] = hold
-                    raise
+                continue
+            with isolate(storage_id):
+                if hold != self._build_hold(queue):
+                    del self._held[storage_id]
+                    try:
+                        await self.reload(queue)
+                    except Exception:
+                        self._held[storage_id] = hold
+                        raise
 
     def list_troubles(self) -> list[str]:
         """Returns why messages are held, as sentences."""

@@ -22,6 +22,7 @@ from cqs.coherence.activity import Activity
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard, shard_of
+from cqs.util.loops import Loop
 
 STEP_S = 1.0
 NEW_MS = 5_000
@@ -58,18 +59,22 @@ class FaultRecorder:
             self.cluster.homes.on_away = self._note_away
             self.cluster.homes.on_rival = self._note_rival
 
-    async def run(self, is_store_failing: Callable[[], bool] = lambda: False) -> None:
-        """Checks for outages and pauses, and writes them to the journal, every STEP_S until it is cancelled."""
-        try:
-            while True:
-                self.look(is_store_failing())
-                self.flush()
-                began_s = self.clock.monotonic_s()
-                await self.clock.sleep(STEP_S)
-                if (took_ms := round(1_000 * (self.clock.monotonic_s() - began_s))) > faults.WRITE_MS:
+    def build_loop(self, is_store_failing: Callable[[], bool] = lambda: False) -> Loop:
+        """Returns the loop that checks for outages and pauses, and writes them to the journal."""
+        ended_s: float | None = None
+
+        def step() -> None:
+            nonlocal ended_s
+            if ended_s is not None:
+                if (took_ms := round(1_000 * (self.clock.monotonic_s() - ended_s))) > faults.WRITE_MS:
                     self.note(faults.PAUSE, self._node, self.clock.now_ms() - took_ms)
-        finally:
+                ended_s = None
+            self.look(is_store_failing())
             self.flush()
+            ended_s = self.clock.monotonic_s()
+
+        effect = "Outages are not recorded, so an audit can't explain duplicates."
+        return Loop("fault records", effect, step, STEP_S, self.clock, first_s=0, on_stop=self.flush)
 
     def look(self, is_store_failing: bool = False) -> None:
         """Notes the servers that this node can't use now."""

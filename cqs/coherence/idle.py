@@ -35,6 +35,8 @@ from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
+from cqs.util.failures import report_failure, report_progress
+from cqs.util.loops import Loop
 
 IDLE_S = RESERVATION_MS / 1_000
 """How long a queue must be empty and unwritten to become idle. Nothing that an empty shard remembers lasts longer:
@@ -118,12 +120,14 @@ class IdleQueues:
             _EMPTY if summary and shard in self else summary for shard, summary in zip(shards, summaries, strict=True)
         ]
 
-    async def run(self) -> None:
-        """Evicts for ever; returns at once on a node with peers."""
-        while self._active is not None:
-            await self.clock.sleep(IDLE_S)
-            with suppress(CacheUnavailable):
-                await self.evict()
+    def build_loop(self) -> Loop:
+        return Loop("idle queues", "Idle queues keep their memory in the cache.", self._try_evict, IDLE_S, self.clock)
+
+    async def _try_evict(self) -> None:
+        try:
+            await self.evict()
+        except Exception as error:  # An earlier retry would evict shards that have not been empty for IDLE_S.
+            report_failure(error)
 
     async def evict(self) -> None:
         """Drops the shards that have been empty and unwritten since the last call, and those of purged or deleted
@@ -142,6 +146,7 @@ class IdleQueues:
                     active.discard(shard)
                     self.epochs.forget(shard)
                     await self.cache.drop(shard, keeps_pops=True)
+            report_progress()
             await asyncio.sleep(0)
 
     async def _filter_empty(self, shards: Sequence[Shard]) -> list[Shard]:

@@ -26,12 +26,14 @@ from msgspec.structs import replace
 
 from cqs.audit.intent import Intent, IntentLog
 from cqs.clock import Clock
-from cqs.errors import CqsError, StoreUnavailable
+from cqs.errors import StoreUnavailable
 from cqs.events import Found, Write
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
 from cqs.store.interface import LATE_MS_MAX, Store, Unreadable
 from cqs.store.scans import StoreScans
+from cqs.util.failures import report_failure, report_progress
+from cqs.util.loops import Loop
 
 PAUSE_S = 1.0
 WRITES_MAX = 10_000
@@ -72,11 +74,9 @@ class Settler:
         else:
             self._log.end(opened)
 
-    async def run(self) -> None:
-        """Calls `step` every PAUSE_S, for ever."""
-        while True:
-            await self.step()
-            await self._clock.sleep(PAUSE_S)
+    def build_loop(self) -> Loop:
+        effect = "The journal does not learn what became of writes with an unknown outcome."
+        return Loop("settling", effect, self.step, PAUSE_S, self._clock, first_s=0)
 
     async def step(self) -> None:
         """Makes the reads that are due. It stops at one that fails, which is the last to be tried next time."""
@@ -89,8 +89,9 @@ class Settler:
                 for intent in list(write.left):
                     write.left += await self._settle(intent, is_final)
                     write.left.remove(intent)
-            except CqsError as error:
-                _log.debug("settling_postponed", reason=str(error))
+                    report_progress()
+            except Exception as error:
+                _log.debug("settling_postponed", reason=report_failure(error))
                 self._writes[write] = self._writes.pop(write)
                 return
             write.is_read = True

@@ -128,7 +128,7 @@ STEPS = {
     ),
     "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
     "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), plan=SLOW_FILLS),
-    "sweep": Step("coherence.recovery.sweep.Sweep.run", answers(), ("kill_node",)),
+    "sweep": Step("coherence.recovery.sweep.Sweep.build_loops", returns([]), ("kill_node",)),
     "stored leases": Step(
         "coherence.loading.loader.to_entry",
         lambda real: lambda queue, one, now_ms: real(queue, replace(one, lease=None), now_ms),

@@ -32,6 +32,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
+from cqs.util.failures import report_progress
 
 RENEW_S = TOP_UP_LEASE_MS / 3_000
 """A load renews its hold on the shard at least this often."""
@@ -116,6 +117,7 @@ class Loader:
             batches = sort_by_sequence(batches)
         batches = _split(batches)
         while (batch := await self._read_batch(load, batches)) is not None:
+            report_progress()
             newest = self.registry.get_newest(queue)
             entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
             window = await self.windows.read(queue) if entries and load.overflow is not None else None

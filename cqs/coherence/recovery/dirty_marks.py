@@ -52,7 +52,6 @@ A receive that lasts longer than that checks the store with or without a mark:
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -71,6 +70,7 @@ from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
 from cqs.util.failures import report_failure
+from cqs.util.loops import Loop, Pause
 
 COVER_MS = 600_000
 FRESH_S = 1.0
@@ -116,6 +116,7 @@ class DirtyMarks:
         """From when every node has seen this node's mark, or trusts no cache at all."""
         self._used_s: dict[Shard, float] = {}
         """When this node last served the shard from the store because the cache was unreachable, or `prolong` ran."""
+        self._has_polled = False
         self._writing = asyncio.Lock()
         self._reading = asyncio.Lock()
 
@@ -175,23 +176,23 @@ class DirtyMarks:
         if visible_s is not None and (left_s := visible_s - self.clock.monotonic_s()) > 0:
             await self.clock.sleep(left_s)
 
-    async def run(self) -> None:
-        """Polls the marks for ever; returns at once on a standalone node. While the store is unreachable, which the
-        heartbeat reports, every shard is suspect and nothing is delivered."""
-        while not self.cluster.is_standalone:
-            began_s = self.clock.monotonic_s()
-            with contextlib.suppress(CqsError):
-                await self.read()
-            await self.clock.sleep(max(POLL_S, self.clock.monotonic_s() - began_s))
-            await self._wait_while_idle()
+    def build_loop(self) -> Loop:
+        effect = "Receives are slow, since they are checked against the store."
+        return Loop("dirty marks", effect, self._poll, POLL_S, self.clock, first_s=0)
 
-    async def _wait_while_idle(self) -> None:
-        """Returns when the marks are needed, or the last read is IDLE_POLL_S old."""
-        while not self.own and (now_s := self.clock.monotonic_s()) - self._needed_s >= IDLE_AFTER_S:
-            left_s = round(self._read_s + IDLE_POLL_S - now_s, 3)
-            if left_s <= 0:
-                return
-            await self.clock.sleep(min(left_s, POLL_S))
+    async def _poll(self) -> Pause:
+        """Reads the marks if they are needed, or the last read is IDLE_POLL_S old. While the store is unreachable,
+        every shard is suspect and nothing is delivered, so a failed read is repeated at the usual pace."""
+        began_s = self.clock.monotonic_s()
+        is_idle = self._has_polled and not self.own and began_s - self._needed_s >= IDLE_AFTER_S
+        if is_idle and (left_s := round(self._read_s + IDLE_POLL_S - began_s, 3)) > 0:
+            return Pause(min(left_s, POLL_S))
+        self._has_polled = True
+        try:
+            await self.read()
+        except CqsError as error:
+            report_failure(error)
+        return Pause(max(POLL_S, self.clock.monotonic_s() - began_s))
 
     async def read(self) -> None:
         """Reads all marks once."""

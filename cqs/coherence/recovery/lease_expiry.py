@@ -14,8 +14,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import structlog
-
 from cqs.cache.interface import Entry, QueueCache, Residency, State, Ticket
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
@@ -28,11 +26,11 @@ from cqs.coherence.registry import Registry
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate, report_progress
+from cqs.util.loops import Loop
 
 EXPIRY_MS = 1_000
 BATCH = 500
-_log = structlog.get_logger("cqs.marks")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -49,11 +47,9 @@ class LeaseExpiry:
     copies: LeaseCopies
     repair: Repair
 
-    async def run(self) -> None:
-        """Makes a step every EXPIRY_MS, for ever."""
-        while True:
-            await self.clock.sleep(EXPIRY_MS / 1_000)
-            await self.step()
+    def build_loop(self) -> Loop:
+        effect = "Receives stay slow after an outage of the cache."
+        return Loop("lease expiry", effect, self.step, EXPIRY_MS / 1_000, self.clock)
 
     async def step(self) -> None:
         """Forgets what can be forgotten now. A shard waits for a later step while it is dirty, being filled or served
@@ -65,10 +61,8 @@ class LeaseExpiry:
             if (queue := self.registry.of_storage(shard.storage_id)) is None:
                 self._forget(shard, leases)
                 continue
-            try:
+            with isolate(shard.storage_id, "lease_expiry_postponed"):
                 await self._forget_cached(queue, leases)
-            except Exception as error:
-                _log.debug("lease_expiry_postponed", queue=queue.name, reason=report_failure(error, queue.name))
 
     async def _forget_cached(self, queue: Queue, leases: Sequence[Lease]) -> None:
         """Forgets the leases that the cache has, or that its next fill will read. With several data centres, a shard
@@ -82,6 +76,7 @@ class LeaseExpiry:
                 batch = leases[start : start + BATCH]
                 missing = await self._copy_missing(queue, batch)
                 self._forget(shard, [one for one in batch if one.address not in missing])
+                report_progress()
 
     async def _copy_missing(self, queue: Queue, leases: Sequence[Lease]) -> set[int]:
         """Copies the stored leases that the cache lacks, and returns their addresses. The store is read after the

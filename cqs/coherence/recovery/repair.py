@@ -19,7 +19,6 @@ A shard serves again only after its repair:
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Container, Sequence
 from copy import copy
 from dataclasses import dataclass
@@ -37,11 +36,13 @@ from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.registry import Registry
-from cqs.errors import CacheUnavailable, CqsError
+from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.scans import StoreScans
-from cqs.util.failures import report_failure, report_success
+from cqs.util.failures import isolate, report_failure, report_progress, report_success
+from cqs.util.loops import Loop, Pause
+from cqs.util.retry import Backoff
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """The pause between two steps, and its maximum. It grows while a reachable cache refuses them because it is full."""
@@ -66,13 +67,17 @@ class Repair:
     dirty: DirtySet
     copies: LeaseCopies
 
-    async def run(self) -> None:
-        """Repairs for ever."""
-        wait_ms = PAUSE_MS
-        while True:
-            await self.clock.sleep(wait_ms / 1_000)
-            is_refused = len(self.dirty) > 0 and await self.step()
-            wait_ms = min(2 * wait_ms, PAUSE_MS_MAX) if is_refused else PAUSE_MS
+    def build_loop(self) -> Loop:
+        backoff = Backoff(2 * PAUSE_MS / 1_000, PAUSE_MS_MAX / 1_000)
+
+        async def repair() -> Pause | None:
+            if len(self.dirty) > 0 and await self.step():
+                return Pause(backoff.take_s())
+            backoff.reset()
+            return None
+
+        effect = "Queues stay slow after an outage of the cache, and FIFO queues may deliver nothing."
+        return Loop("repair", effect, repair, PAUSE_MS / 1_000, self.clock)
 
     async def step(self) -> bool:
         """Repairs what can be repaired now. Returns True if messages were read from the store but the cache refused
@@ -103,7 +108,7 @@ class Repair:
         """Drops a FIFO shard that a full cache can't complete. A FIFO queue delivers nothing while its shard is
         incomplete, so it would never free memory in a full cache. A refill brings no contents, and may fit."""
         sequence = self.dirty.sequence
-        with contextlib.suppress(CqsError):
+        with isolate(queue.name, "repair_postponed"):
             await self.cache.drop(shard, keeps_pops=True)
             self.dirty.clean_shard(shard, sequence)
             reason = "the cache refused the missing messages"
@@ -130,6 +135,7 @@ class Repair:
             await self.reconcile(queue, addresses, self.dirty.filter_deleted(shard, addresses))
             self.dirty.clean(shard, addresses, sequence)
             count += len(addresses)
+            report_progress()
         self.waiters.wake_all(queue.uid)
         _log.info("shard_repaired", queue=queue.name, addresses=count)
 

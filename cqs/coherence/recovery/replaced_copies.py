@@ -6,7 +6,6 @@ A node scans one shard at a time, and then rests. So its reads do not grow with 
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 
 from cqs import ids
@@ -14,10 +13,11 @@ from cqs.cache.interface import QueueCache, Residency
 from cqs.clock import Clock
 from cqs.coherence.registry import Registry
 from cqs.coherence.repeated_sends import RepeatedSends
-from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE, Store
+from cqs.util.failures import isolate, report_progress
+from cqs.util.loops import Loop, Pause
 
 POLL_S, REST_S = 0.5, 3.0
 EARLIER_MS = 10_000
@@ -36,21 +36,23 @@ class ReplacedCopies:
     registry: Registry
     repeats: RepeatedSends
 
-    async def run(self) -> None:
-        """Searches for ever; returns at once if repeats are not recognized."""
-        while self.repeats.is_on:
-            await self.clock.sleep(POLL_S)
-            if self.repeats.unmatched:
-                began_s = self.clock.monotonic_s()
-                await self.step()
-                await self.clock.sleep(max(REST_S, self.clock.monotonic_s() - began_s))
+    def build_loop(self) -> Loop:
+        effect = "A send that was retried after a node died may be delivered twice."
+        return Loop("replaced copies", effect, self._poll, POLL_S, self.clock)
+
+    async def _poll(self) -> Pause | None:
+        if not self.repeats.unmatched:
+            return None
+        began_s = self.clock.monotonic_s()
+        await self.step()
+        return Pause(max(REST_S, self.clock.monotonic_s() - began_s) + POLL_S)
 
     async def step(self) -> None:
         """Searches each shard that has had an unmatched repeat since its last search."""
         for storage_id in list(self.repeats.unmatched):
             at_ms = self.repeats.unmatched.pop(storage_id)
             if (queue := self.registry.of_storage(storage_id)) is not None:
-                with suppress(CqsError):
+                with isolate(storage_id):
                     await self._search(queue, at_ms - EARLIER_MS)
 
     async def _search(self, queue: Queue, since_ms: int) -> None:
@@ -59,6 +61,7 @@ class ReplacedCopies:
         if summary is None or summary.state.residency is not Residency.READY or summary.window is not None:
             return
         async for page in self.store.scan(queue, ids.first_at(since_ms)):
+            report_progress()
             addresses = [one.address for one in page if one.address < end]
             cached = await self.cache.lookup(shard, addresses)
             missing += [address for address, entry in zip(addresses, cached, strict=True) if entry is None]

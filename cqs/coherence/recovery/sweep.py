@@ -35,9 +35,9 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
+from typing import Any
 
 import structlog
 from cachetools import TTLCache
@@ -53,14 +53,14 @@ from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.registry import Registry
-from cqs.errors import CqsError
 from cqs.metrics.declarations import SWEEP_FOUND
 from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
 from cqs.store.scans import DeepScan, StoreScans
-from cqs.util.failures import report_failure, report_success
+from cqs.util.failures import Subject, Work, find_failures, isolate, report_failure, report_progress
+from cqs.util.loops import DONE, Loop, Pause
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
@@ -73,6 +73,8 @@ MISSING_MAX = 100_000
 """Missing messages of a queue that are remembered; the rest are found by the next pass."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its queue is swept before."""
+PAGE_S_MAX = 300.0
+"""How long a scan may take for one page, which may lie behind many deleted messages."""
 BACKLOG_MIN = 100
 """Fewer messages are compared with the cache in every pass."""
 BACKLOG_TRUSTED_S, BACKLOGS_MAX = 1_800.0, 20_000
@@ -126,46 +128,50 @@ class Sweep:
         """The queues that nobody has looked at since this node made a cold start."""
         self._incarnations: set[str] = set()
         self._backlogs: TTLCache[int, _Backlog] = TTLCache(BACKLOGS_MAX, BACKLOG_TRUSTED_S, self.clock.monotonic_s)
-
-    async def run(self) -> None:
-        """Runs all three kinds of passes for ever; returns at once on a standalone node."""
+        self._began_ms, self._is_logged = 0, False
+        self._works: list[Work] = []
         self.metrics.watch(SWEEP_FOUND, lambda: self.found)
-        if not self.cluster.is_standalone:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self.run_passes())
-                group.create_task(self.run_full_passes())
-                group.create_task(self.run_cold_pass())
 
-    async def run_passes(self) -> None:
+    def build_loops(self) -> list[Loop]:
+        """Returns a loop for each kind of pass. The first pass is urgent: a starting node can't know which nodes died
+        before."""
+        lost = "Messages that the cache has lost are not delivered."
+        unseen = "Messages from before the cluster's start may wait until their queue is used."
+        options: dict[str, Any] = {"clock": self.clock, "step_s_max": PAGE_S_MAX}
+        loops = [
+            Loop("sweep", lost, self._run_pass_if_due, POLL_MS / 1_000, first_s=0, **options),
+            Loop("full sweep", lost, self._run_full_pass, PASS_MS / 1_000, **options),
+            Loop("cold sweep", unseen, self._run_cold_pass, MISSING_MS / 1_000, first_s=0, **options),
+        ]
+        self.is_urgent, self._works = True, [Work(loop.name, loop.effect) for loop in loops]
+        return loops
+
+    async def _run_pass_if_due(self) -> None:
         """Sweeps the marked queues every PASS_MS, and at once when a node has gone. Incomplete passes are logged once,
-        until a complete one. The first pass is urgent: a starting node can't know which nodes died before."""
-        began_ms, self.is_urgent, is_logged = 0, True, False
-        while True:
-            self.check_members()
-            now_ms = self.clock.now_ms()
-            if (self.is_urgent or not 0 <= now_ms - began_ms < PASS_MS) and self.cluster.maintenance.is_held:
-                began_ms = now_ms
-                await self.run_pass()
-                if self.problem and not is_logged:
-                    _log.warning("sweep_given_up", reason=self.problem)
-                is_logged = bool(self.problem)
-            await self.clock.sleep(POLL_MS / 1_000)
+        until a complete one."""
+        self.check_members()
+        now_ms = self.clock.now_ms()
+        if (self.is_urgent or not 0 <= now_ms - self._began_ms < PASS_MS) and self.cluster.maintenance.is_held:
+            self._began_ms = 0  # A pass that raises is still due.
+            await self.run_pass()
+            if self.problem and not self._is_logged:
+                _log.warning("sweep_given_up", reason=self.problem)
+            self._began_ms, self._is_logged = now_ms, bool(self.problem)
 
-    async def run_full_passes(self) -> None:
-        """Sweeps all queues slowly, again and again. The order is random, so that frequent changes of the maintaining
-        node starve no queue."""
-        while True:
-            await self.clock.sleep(PASS_MS / 1_000)
-            if self.cluster.maintenance.is_held:
-                shards = self.registry.list_shards()
-                queues = self.rng.sample(shards, len(shards))
-                await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
+    async def _run_full_pass(self) -> None:
+        """Sweeps all queues slowly. The order is random, so that frequent changes of the maintaining node starve no
+        queue."""
+        if self.cluster.maintenance.is_held:
+            shards = self.registry.list_shards()
+            queues = self.rng.sample(shards, len(shards))
+            await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
-    async def run_cold_pass(self) -> None:
+    async def _run_cold_pass(self) -> Pause | None:
         """Sweeps the queues that are unseen since a cold start, until none is left."""
-        while self.unseen:
-            self.unseen = await self._sweep(self.unseen, COLD_PAUSE_MS, lambda: True)
-            await self.clock.sleep(MISSING_MS / 1_000)
+        if not self.unseen:
+            return DONE
+        self.unseen = await self._sweep(self.unseen, COLD_PAUSE_MS, lambda: True)
+        return None
 
     def check_members(self) -> None:
         """Makes the next pass urgent if a node has gone or restarted since the last call."""
@@ -183,7 +189,7 @@ class Sweep:
             self.check_members()
             return self.cluster.maintenance.is_held and (is_urgent or not self.is_urgent)
 
-        with suppress(CqsError):
+        with isolate("marks", retry_s=RETRY_S):
             await self.activity.read()
         queues = self.activity.list_marked()
         if not self.activity.is_complete:
@@ -199,12 +205,18 @@ class Sweep:
                 try:
                     if queue is not None and (missing := await self._check(queue)):
                         rechecks.create_task(self._recheck(queue, missing))
-                    report_success(listed.storage_id)
+                    self._report_success(listed.storage_id)
                 except Exception as error:
                     self.problem = report_failure(error, listed.storage_id, retry_s=RETRY_S)
                     skipped.append(listed)
                 await self.clock.sleep(pause_ms / 1_000)
         return skipped
+
+    def _report_success(self, subject: Subject) -> None:
+        """Ends a queue's trouble in all kinds of passes, since the one that failed may not come back to it."""
+        report_progress()
+        for work in self._works:
+            find_failures().clear(work, subject)
 
     async def _check(self, queue: Queue) -> list[int]:
         """Returns the addresses that are missing from the queue's shard, if that is ready."""
@@ -229,6 +241,7 @@ class Sweep:
         """Has the shard filled if the store has messages for it, or else deletes those past their retention. The
         mark has the next passes find what a fill misses, before Redis forgets the shard again."""
         async for page in self.scans.deep_scan(queue):
+            report_progress()
             oldest_ms = await self.expiry.read_earlier_clock_ms() - queue.settings.retention_ms
             if any(stored.sent_ms > oldest_ms for stored in page):
                 await self.activity.mark(queue)
@@ -259,6 +272,7 @@ class Sweep:
         missing: list[int] = []
         count = 0
         async for page in scan(queue, end=end):
+            report_progress()
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
             expired = [one.address for one in page if one.sent_ms <= oldest_ms]
@@ -278,6 +292,7 @@ class Sweep:
         shard = shard_of(queue)
         try:
             for start in range(0, len(addresses), RECHECK_BATCH):
+                report_progress()
                 (snapshot,) = await self.cache.survey([shard])
                 if shard in self.dirty or snapshot is None or snapshot.state.residency is not Residency.READY:
                     self._backlogs.pop(queue.storage_id, None)
@@ -289,7 +304,7 @@ class Sweep:
                 due = await self.entries.filter_intact(queue, missing)
                 if due:
                     await self._put_back(queue, due)
-            report_success(queue.name)
+            self._report_success(queue.name)
         except Exception as error:
             self._backlogs.pop(queue.storage_id, None)
             self.problem = report_failure(error, queue.name, retry_s=RETRY_S)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 
 import msgspec
@@ -142,16 +141,12 @@ async def test_a_node_notices_a_version_without_marks_outside_its_turn(monkeypat
     engine = town.nodes["01"].engine
     activity, membership, polls = engine.coherence.activity, engine.cluster.membership, []
 
-    async def sleep(duration_s):
-        polls.append((duration_s, activity.is_complete))
-        membership.nodes = [*membership.nodes, msgspec.structs.replace(membership.me, name="old", features=())]
-        if len(polls) == 2:
-            raise asyncio.CancelledError
-
-    monkeypatch.setattr(town.clock, "sleep", sleep)
     monkeypatch.setattr(membership, "is_turn", lambda _: False)
-    with pytest.raises(asyncio.CancelledError):
-        await activity.run()
+    loop = activity.build_loop()
+    for _ in range(2):
+        await loop.step()
+        polls.append((loop.period_s, activity.is_complete))
+        membership.nodes = [*membership.nodes, msgspec.structs.replace(membership.me, name="old", features=())]
 
     assert polls == [(POLL_S, True), (POLL_S, False)]
 

@@ -13,7 +13,7 @@ from cqs.service.pools import leases
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE
 from tests.cluster import Town
-from tests.engine import make_bench
+from tests.engine import make_bench, run_loop
 
 MINUTE_MS = 60_000
 TAG, POOL = {"cqs:expired": "dead-letter"}, {"cqs:pool": "true"}
@@ -177,7 +177,7 @@ async def test_the_sweep_finds_what_the_cache_dropped_for_a_node_that_died(given
     assert (await node.cache.reveal(shard_of(queue), MINUTE_MS, 10)).expired
     node.engine.coherence.sweep.unseen = [queue]
 
-    await node.engine.coherence.sweep.run_cold_pass()
+    await run_loop(node.engine, "cold sweep")
     await advance(node, 0)
 
     assert await list_stored(node, queue, dead) == [[], moved]

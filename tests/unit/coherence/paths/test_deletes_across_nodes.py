@@ -114,7 +114,7 @@ async def test_marks_are_looked_at_often_enough_to_believe_the_cache_and_a_store
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await sleeping(a.engine, pause, a.engine.coherence.marks.run())
+        await sleeping(a.engine, pause, a.engine.coherence.marks.build_loop().run())
 
     assert reporting_in_doubt == [False] * 6 + [True] * 2 + [False] * 2
 

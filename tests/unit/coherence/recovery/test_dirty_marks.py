@@ -390,6 +390,6 @@ async def test_an_idle_node_reads_the_marks_twice_a_second_and_a_busy_one_more_o
 
     coordination.dirty_marks = note_read  # type: ignore[method-assign]
     with pytest.raises(asyncio.CancelledError):
-        await sleeping(a.engine, pause, marks.run())
+        await sleeping(a.engine, pause, marks.build_loop().run())
 
     assert reads_ms == [0, 600, 1_000, 1_600, 2_000, 2_600, 2_850, 3_000, 3_100, 3_350]

@@ -445,13 +445,10 @@ async def test_expired_leases_are_forgotten_though_nobody_receives_from_the_queu
         await bench.send(queue, "one")
         assert await bench.receive(queue)
     began_ms = bench.clock.now_ms()
-    expiring = asyncio.create_task(bench.engine.coherence.lease_expiry.run())
-    await asyncio.sleep(0)
 
     bench.clock.advance_ms(EXPIRY_MS)
-    await asyncio.sleep(0)
+    await bench.engine.coherence.lease_expiry.build_loop().step()
 
-    expiring.cancel()
     leases = bench.engine.coherence.fallback_leases
     assert [len(leases.get_active(shard_of(queue), began_ms)) for queue in (brief, long)] == [0, 1]
 

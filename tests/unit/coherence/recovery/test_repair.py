@@ -28,7 +28,7 @@ async def test_a_full_cache_is_not_asked_over_and_over_to_take_what_has_to_be_re
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await sleeping(bench.engine, pause, bench.engine.coherence.repair.run())
+        await sleeping(bench.engine, pause, bench.engine.coherence.repair.build_loop().run())
 
     assert waits[0] == waits[-1] == repair.PAUSE_MS
     assert waits[-3:-1] == [repair.PAUSE_MS_MAX, repair.PAUSE_MS]
@@ -60,6 +60,6 @@ async def test_a_cache_that_is_away_is_looked_for_all_the_time() -> None:
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await sleeping(bench.engine, pause, bench.engine.coherence.repair.run())
+        await sleeping(bench.engine, pause, bench.engine.coherence.repair.build_loop().run())
 
     assert set(waits) == {repair.PAUSE_MS}

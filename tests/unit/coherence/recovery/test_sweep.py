@@ -20,7 +20,7 @@ from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import PERIOD_MS, Node
 from cqs.store.interface import Stored
 from tests.cluster import Town
-from tests.engine import Bench, no_pause, sleeping
+from tests.engine import Bench, no_pause, run_loop, sleeping
 
 
 async def one_that_was_never_put() -> tuple[Town, Bench, Queue]:
@@ -89,7 +89,7 @@ async def test_what_a_dead_leader_never_put_is_found_within_30_s_among_10_000_id
     object.__setattr__(b.engine.scans, "deep_scan", slow)
     assert a.engine.cluster.maintenance.is_held
     del town.nodes["a"]
-    await run_for(town, b, b.engine.coherence.sweep.run_passes(), 30_000)
+    await run_for(town, b, run_loop(b.engine, "sweep"), 30_000)
 
     assert (len(b.engine.registry), scanned) == (10_001, ["orders"])
     assert sorted(await b.bodies(queue)) == ["lost", "there"]
@@ -121,7 +121,7 @@ async def test_what_no_mark_tells_of_is_found_by_a_full_pass() -> None:
 
     await run_for(town, a, sweep.run_pass(), PASS_MS)
     assert sweep.found == 0
-    await run_for(town, a, sweep.run_full_passes(), 2 * PASS_MS)
+    await run_for(town, a, run_loop(a.engine, "full sweep"), 2 * PASS_MS)
 
     assert sorted(await a.bodies(queue)) == ["lost", "there"]
 
@@ -133,7 +133,7 @@ async def test_what_the_fill_of_an_absent_shard_misses_is_found_by_the_next_pass
     scan, sweep = town.store.scan, a.engine.coherence.sweep
     monkeypatch.setattr(town.store, "scan", lambda one, *_: scan(msgspec.structs.replace(one, uid=1)))
 
-    await run_for(town, a, sweep.run_full_passes(), PASS_MS + MISSING_MS)
+    await run_for(town, a, run_loop(a.engine, "full sweep"), PASS_MS + MISSING_MS)
     await run_for(town, a, sweep.run_pass(), PASS_MS)
 
     assert sorted(await a.bodies(queue)) == ["lost", "there"]
@@ -165,7 +165,7 @@ async def test_the_cold_pass_fills_backlogs_and_ends_old_messages_even_if_the_ca
     b = await town.node("b")
     town.cache.fail("survey", CacheUnavailable("not up yet"), times=4)
 
-    await run_for(town, b, b.engine.coherence.sweep.run_cold_pass(), PASS_MS)
+    await run_for(town, b, run_loop(b.engine, "cold sweep"), PASS_MS)
 
     found = await town.cache.survey([shard_of(queue) for queue in queues])
     assert [(one.state.residency, one.counts.ready) for one in found] == [("ready", 1), ("absent", 0), ("absent", 0)]
@@ -217,7 +217,7 @@ async def test_passes_begin_once_a_minute_or_at_once_when_a_node_is_gone() -> No
         return scan(queue)
 
     object.__setattr__(a.engine.scans, "deep_scan", noted)
-    await run_for(town, a, a.engine.coherence.sweep.run_passes(), 2 * PASS_MS)
+    await run_for(town, a, run_loop(a.engine, "sweep"), 2 * PASS_MS)
 
     assert swept == [0, PASS_MS // 1_000, (PASS_MS + NODE_TTL_MS) // 1_000]
 
@@ -235,7 +235,7 @@ async def test_passes_that_fail_are_told_once_an_outage() -> None:
 
     town.cache.lookup = sometimes  # type: ignore[method-assign, assignment]
     with capture_logs() as logs:
-        await run_for(town, a, a.engine.coherence.sweep.run_passes(), 8 * PASS_MS)
+        await run_for(town, a, run_loop(a.engine, "sweep"), 8 * PASS_MS)
 
     given_up = [line["log_level"] for line in logs if line["event"] == "sweep_given_up"]
     assert passes.index(False) == 3 and passes[-1]
@@ -380,7 +380,7 @@ async def test_a_backlog_is_read_again_when_the_cache_may_have_lost_some_of_it(e
         town.clock.advance_ms(1)
         await town.node("b")
     else:
-        await run_for(town, a, sweep.run_full_passes(), int(BACKLOG_TRUSTED_S * 1_000) + 2 * PASS_MS)
+        await run_for(town, a, run_loop(a.engine, "full sweep"), int(BACKLOG_TRUSTED_S * 1_000) + 2 * PASS_MS)
     await town.beat()
     await a.engine.background.drain()
     sweep.check_members()
