@@ -18,6 +18,7 @@ from itertools import islice
 
 from cqs.clock import Clock
 from cqs.util.net import parse_address
+from cqs.util.retry import Backoff
 
 ENTRIES_MAX, LOOKED_AT_MAX = 20_000, 100
 MINUTE_MS = 60_000
@@ -106,7 +107,7 @@ def _count(entry: _Entry, rule: _Rule, now_ms: int) -> None:
         entry.tries, entry.since_ms = 0, now_ms
     entry.tries += 1
     if entry.tries >= rule.tries:
-        entry.locked_until_ms = now_ms + min(MINUTE_MS << min(entry.locks, 10), rule.lock_ms_max)
+        entry.locked_until_ms = now_ms + round(1_000 * Backoff(60, rule.lock_ms_max / 1_000).compute_s(entry.locks + 1))
         entry.locks += 1
         entry.tries, entry.since_ms = 0, entry.locked_until_ms
 

@@ -37,6 +37,7 @@ from cqs.client.wire import (
     decode_result,
 )
 from cqs.shapes.cluster import DescribeClusterResult
+from cqs.util.retry import Backoff
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _STANDBY_PAUSE_S_MAX = 0.5
@@ -122,8 +123,8 @@ class Caller(ABC):
     async def _repeat(self, attempt: Callable[[Settings], Awaitable[T]], *, may_repeat: bool) -> T:
         """Makes attempts, with backoff, until one succeeds or no more are allowed. Raises the last attempt's
         CallFailed, which is in doubt if any attempt was."""
-        attempts_left, is_in_doubt, backoff_s = self._settings.attempts, False, _BACKOFF_S_FIRST
-        wait_until_s = 0.0
+        attempts_left, is_in_doubt, wait_until_s = self._settings.attempts, False, 0.0
+        backoff = Backoff(_BACKOFF_S_FIRST, _BACKOFF_S_MAX)
         while True:
             try:
                 return await self._failover.attempt(attempt)
@@ -137,8 +138,7 @@ class Caller(ABC):
                 attempts_left -= 1
                 if not attempts_left or not error.is_transient or (is_in_doubt and not may_repeat):
                     raise
-            await self._sleep(random.uniform(0, backoff_s))
-            backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
+            await self._sleep(random.uniform(0, backoff.take_s()))
 
     async def _attempt_at_node(
         self,

@@ -29,6 +29,7 @@ from cqs.clock import Clock
 from cqs.features import LIVE_SERVERS
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.store.coordination import Coordination, Node
+from cqs.util.retry import Backoff
 
 DOWN_S, ALONE_S = 3.0, 1.5
 QUIET_S, QUIET_S_MAX = 30.0, 1_800.0
@@ -111,4 +112,4 @@ def _take_out(server: ListedServer, now_ms: int) -> ListedServer:
 
 
 def _quiet_s(server: ListedServer) -> float:
-    return min(QUIET_S * 2.0 ** min(max(server.outages - 1, 0), 16), QUIET_S_MAX)
+    return Backoff(QUIET_S, QUIET_S_MAX).compute_s(max(server.outages, 1))

@@ -15,10 +15,11 @@ from cqs.client import CallFailed, Client, Keys
 from cqs.client.attempts import History, resume
 from cqs.client.blocking import BlockingActions, finish
 from cqs.client.options import Options, Settings
+from cqs.util.retry import Backoff
 from cqs.util.terminal import escape_text
 
 WAIT_S_MAX = 120
-PAUSE_MIN_MS, PAUSE_MAX_MS = 100, 5_000
+PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
 _REPEATABLE = frozenset(name for name, one in ACTIONS.items() if one.repeat in ("always", "commands"))
 _T = TypeVar("_T")
 
@@ -57,7 +58,7 @@ class _RetryingActions(BlockingActions):
 
     def _retry(self, action: str, call: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
         may_repeat, history = action in _REPEATABLE, History()
-        until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
+        until_s, backoff = monotonic() + WAIT_S_MAX, Backoff(PAUSE_S_MIN, PAUSE_S_MAX)
         while True:
             if self._find_keys is not None:
                 keys = self._find_keys()
@@ -71,13 +72,12 @@ class _RetryingActions(BlockingActions):
                 may_pass = self._has_answered and error.is_transient and not _is_not_implemented(action, error)
                 if not may_pass or (error.is_in_doubt and not may_repeat) or monotonic() >= until_s:
                     raise
-                if pause_ms == PAUSE_MIN_MS:
+                if not backoff.failures:
                     click.echo(f"cqs: repeating {action} for up to {WAIT_S_MAX} s: {escape_text(str(error))}", err=True)
             else:
                 self._has_answered = True
                 return result
-            sleep(pause_ms / 1_000)
-            pause_ms = min(2 * pause_ms, PAUSE_MAX_MS)
+            sleep(backoff.take_s())
 
 
 def _is_not_implemented(action: str, error: CallFailed) -> bool:

@@ -37,6 +37,7 @@ from cqs.trigger.events import FunctionError
 from cqs.trigger.functions import Function, Unavailable
 from cqs.trigger.mapping import Mapping
 from cqs.trigger.source import QueueSource
+from cqs.util.retry import Backoff
 
 WAIT_S = 2
 """The length of a long poll. A stop waits for it, since the messages of a cancelled one would stay hidden."""
@@ -94,7 +95,7 @@ class Poller:
         self._slots = asyncio.Semaphore(min(mapping.concurrency, mapping.reserved_concurrency or mapping.concurrency))
         self._turns = turns
         self._changed = asyncio.Event()
-        self._pause_s = 0.0
+        self._backoff = Backoff(PAUSE_S_MIN, PAUSE_S_MAX)
         self._log = _log.bind(queue=self.source.location.name, function=function.name)
         self.source.on_lost, self.source.on_changed = self._lose, self._changed.set
         self.source.on_extended = self._note_extension
@@ -207,7 +208,7 @@ class Poller:
                 for lease in batch:
                     if lease.id not in failed:
                         self._end(lease, "completed", Change("complete"))
-        if self._pause_s and not self._until_idle:
+        if self._backoff.failures and not self._until_idle:
             await self._pause()
         self._slots.release()
 
@@ -224,16 +225,16 @@ class Poller:
                 if self._until_idle:
                     raise
                 self._log.warning("function_unavailable", reason=str(error))
-                self._back_off()
+                self._backoff.failures += 1
                 await self._pause()
                 if self._stopping.is_set():
                     break
             except FunctionError as error:
                 self._log.error("function_failed", messages=len(batch), first=batch[0].id, reason=str(error))
-                self._back_off()
+                self._backoff.failures += 1
                 return ids
             else:
-                self._pause_s = 0.0
+                self._backoff.reset()
                 return failed
         return None
 
@@ -275,12 +276,9 @@ class Poller:
                 self._log.warning("batch_item_failures_ignored", hint=hint)
         return set()
 
-    def _back_off(self) -> None:
-        self._pause_s = min(max(2 * self._pause_s, PAUSE_S_MIN), PAUSE_S_MAX)
-
     async def _pause(self) -> None:
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._stopping.wait(), self._pause_s)
+            await asyncio.wait_for(self._stopping.wait(), self._backoff.compute_s(self._backoff.failures))
 
     def _end(self, lease: _Lease, outcome: str, change: Change) -> None:
         if self._leases.pop(lease.handle, None):

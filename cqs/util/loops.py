@@ -10,14 +10,25 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import structlog
 
 from cqs.clock import Clock, SystemClock
 from cqs.errors import CqsError
 from cqs.util.aio import wait_for_any
-from cqs.util.failures import RETRY_S, Run, Subject, Work, find_cause, find_failures, record_failure, track
+from cqs.util.failures import (
+    RETRY_S,
+    Run,
+    Subject,
+    Work,
+    find_cause,
+    find_failures,
+    record_failure,
+    report_failure,
+    report_success,
+    track,
+)
 from cqs.util.retry import Backoff
 
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
@@ -25,6 +36,8 @@ RESTART_S, RESTART_S_MAX = 1.0, 30.0
 STEP_S_MAX = 40.0
 LOG_PERIOD_S = 60.0
 """How often a failure that goes on is logged."""
+_T = TypeVar("_T")
+_retry_log = structlog.get_logger("cqs.retry")
 _log = structlog.get_logger("cqs.background")
 
 
@@ -156,3 +169,21 @@ class _Supervisor:
 
 def _find_first(error: Exception) -> Exception:
     return _find_first(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
+
+
+async def retry_forever(clock: Clock, what: str, call: Callable[[], Awaitable[_T]]) -> _T:
+    """Repeats `call` with exponential backoff until it raises no CqsError, and returns its result. It must be
+    idempotent. In background work, its failures count for that work."""
+    backoff = Backoff()
+    while True:
+        try:
+            result = await call()
+        except CqsError as error:
+            pause_s = backoff.take_s()
+            _retry_log.warning(
+                "retrying", step=what, reason=report_failure(error, what), after_ms=round(1_000 * pause_s)
+            )
+            await clock.sleep(pause_s)
+        else:
+            report_success(what)
+            return result

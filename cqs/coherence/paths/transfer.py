@@ -54,7 +54,7 @@ from cqs.queue import Queue
 from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE, Move, Store, Wanted
-from cqs.util.retry import retry_forever
+from cqs.util.loops import retry_forever
 
 IN_FLIGHT_AT_ONCE = 1_000
 PART_BYTES = 1 << 20

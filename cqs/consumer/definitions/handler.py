@@ -28,6 +28,7 @@ from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule, is_obsole
 from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.job import Job, PreparedJob
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
+from cqs.util.retry import Backoff
 
 _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
@@ -200,4 +201,4 @@ class Handler:
 
     def choose_backoff_s(self, attempt: int) -> float:
         """Returns the delay after this attempt has failed: exponential, and then cut by up to a half at random."""
-        return min(self.backoff * 2.0 ** min(attempt - 1, 64), self.max_backoff) * random.uniform(0.5, 1)
+        return Backoff(self.backoff, self.max_backoff).compute_s(attempt) * random.uniform(0.5, 1)

@@ -37,6 +37,7 @@ from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.outbox.tables import Row, Rows, Tables, Unreachable, get_pool, read_clock_ms
 from cqs.consumer.transport import messages
+from cqs.util.retry import Backoff
 
 KEEP_COMPLETED = timedelta(days=45)
 """How long the record of a completed job is kept. A duplicate can spend 14 days in its pool, 14 as a dead letter, and
@@ -280,7 +281,7 @@ def _back_off(tables: Tables, pool: str, failed: Mapping[Row, Exception]) -> Non
     alike = defaultdict(list)
     for row, error in failed.items():
         most_s = RETRY_S_MAX if isinstance(error, CallFailed) and error.is_transient else RETRY_REFUSED_S_MAX
-        alike[str(error)[:500].replace("\0", ""), min(2 ** min(row.attempts - 1, 16), most_s)].append(row.id)
+        alike[str(error)[:500].replace("\0", ""), round(Backoff(1, most_s).compute_s(row.attempts))].append(row.id)
     for (reason, wait_s), ids in alike.items():
         _log.warning("%d jobs for the pool %s stay in the outbox, such as %s: %s", len(ids), pool, ids[0], reason)
         tables.record_failure(ids, reason, read_clock_ms() + wait_s * 1_000)

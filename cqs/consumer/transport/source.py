@@ -28,6 +28,7 @@ from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.transport.producer import send_job
 from cqs.jobs.job_id import JOB_ID
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
+from cqs.util.retry import Backoff
 
 REASON_LENGTH_MAX = 1_000
 TRACEBACK_BYTES_MAX = 8_000
@@ -105,7 +106,7 @@ class Source:
         self._has_changes = asyncio.Event()
         self._sending = 0
         self._forwarding: set[asyncio.Task[None]] = set()
-        self._pause_s = 0.0
+        self._backoff = Backoff(PAUSE_S_MIN, min(PAUSE_S_MAX, lease_s / 3))
         self._unanswered: deque[_Receive] = deque(maxlen=UNANSWERED_MAX)
 
     @property
@@ -115,7 +116,7 @@ class Source:
 
     @property
     def is_failing(self) -> bool:
-        return self._pause_s > 0
+        return self._backoff.failures > 0
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Leases up to `count` messages, and tells the keeper of them. Raises NotAPool or CallFailed."""
@@ -140,7 +141,7 @@ class Source:
             if error.is_not_found:
                 self._url = await self._open()
             raise
-        self._pause_s = 0.0
+        self._backoff.reset()
         messages: list[dict[str, Any]] = answer.get("Messages", [])
         if self.keeper:
             self.keeper.add(self.location, [message["ReceiptHandle"] for message in messages])
@@ -243,9 +244,8 @@ class Source:
         if not self._is_retrying:
             raise error
         self._metrics.failed_calls.labels(self.location.name).inc()
-        self._pause_s = min(max(2 * self._pause_s, PAUSE_S_MIN), PAUSE_S_MAX, self._lease_s / 3)
         _log.warning("pool_call_failed", pool=self.location.name, reason=str(error))
-        await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
+        await asyncio.sleep(self._backoff.take_s() * random.uniform(0.5, 1))
 
     async def _open(self) -> str:
         return await open_pool(self.client, self.location, needs_leases=True)

@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry
 
 from cqs.consumer.definitions.hooks import Service
 from cqs.consumer.log import log_failure
+from cqs.util.retry import Backoff
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0
 """The first and the longest pause after a service has failed. The pause doubles with each further failure."""
@@ -43,14 +44,15 @@ class ServiceThread:
         self.stopped.set_result(None)
 
     def _repeat(self, until_idle: bool) -> None:
-        wait_s = pause_s = 0.0
+        wait_s, backoff = 0.0, Backoff(PAUSE_S_MIN, PAUSE_S_MAX)
         while True:
             if (wait_s > 0 or not until_idle) and not self.ready.done():
                 self.ready.set_result(None)
             if self._stopping.wait(wait_s):
                 return
             try:
-                wait_s, pause_s = self._service.run_once(), 0
+                wait_s = self._service.run_once()
+                backoff.reset()
             except Exception as error:
                 log_failure("service_failed", error, service=self._name)
-                wait_s = pause_s = min(max(2 * pause_s, PAUSE_S_MIN), PAUSE_S_MAX)
+                wait_s = backoff.take_s()

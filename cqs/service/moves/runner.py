@@ -38,7 +38,8 @@ from cqs.service.moves.table import ACTIVE, source_of
 from cqs.service.pools import rules as pool_rules
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus, MoveTask
-from cqs.util.retry import RETRY_MIN_MS, back_off, retry_forever
+from cqs.util.loops import retry_forever
+from cqs.util.retry import RETRY_MIN_MS, back_off
 
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
 NO_SOURCE = "CouldNotDetermineMessageSource"
