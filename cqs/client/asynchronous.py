@@ -4,6 +4,7 @@ into batch requests."""
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Self, TypeVar, Unpack, cast
@@ -29,7 +30,7 @@ class AsyncClient(Actions):
         """Checks the options, without connecting. Raises ConfigError for an option that can't be used."""
         super().__init__(Settings(endpoint, options))
         self.endpoint = self._settings.join_endpoints()
-        self._idle: dict[str, list[_Connection]] = {}
+        self._idle: dict[str, list[Connection]] = {}
         self._refreshing: asyncio.Task[None] | None = None
         self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -86,7 +87,7 @@ class AsyncClient(Actions):
             connection.close()
         return response
 
-    async def _connect(self, route: Settings, idle: list[_Connection]) -> _Connection:
+    async def _connect(self, route: Settings, idle: list[Connection]) -> Connection:
         while idle:
             connection = idle.pop()
             if connection.is_usable:
@@ -95,7 +96,7 @@ class AsyncClient(Actions):
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(route.connect_s):
-                _, connection = await loop.create_connection(_Connection, route.host, route.port, ssl=route.tls)
+                _, connection = await loop.create_connection(Connection, route.host, route.port, ssl=route.tls)
         except OSError as error:
             raise build_failure(route, error, was_sent=False) from error
         return connection
@@ -128,40 +129,58 @@ class AsyncClient(Actions):
                     cast("asyncio.Future[object]", entry.outcome).cancel()
 
 
-class _Connection(asyncio.Protocol):
-    """Carries one call at a time."""
+class Connection(asyncio.Protocol):
+    """Carries one call at a time. The replay of `spark_jobs` uses it too."""
 
     _transport: asyncio.Transport
     _response: Response
+    _woken: asyncio.Future[type[TimeoutError] | None]
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._answered = asyncio.Event()
-        self._answered.set()
+        self._is_answered = True
         self._error: OSError | None = None
+        self._room = 0
+        """The bytes that may still arrive before reading pauses; negative while it does."""
         self._used_s = 0.0
         self._fd = -1
 
     @property
+    def is_closing(self) -> bool:
+        return self._transport.is_closing()
+
+    @property
+    def is_fresh(self) -> bool:
+        """Whether this idle connection can carry another call, as far as the loop knows."""
+        return not self._transport.is_closing() and self._loop.time() - self._used_s < IDLE_S_MAX
+
+    @property
     def is_usable(self) -> bool:
-        """Whether this idle connection can carry another call. Asks the socket too, as a busy loop may not have noticed
-        yet that the server has closed it."""
-        if self._loop is not asyncio.get_running_loop() or self._transport.is_closing():
-            return False
-        return self._loop.time() - self._used_s < IDLE_S_MAX and not is_closed(self._fd)
+        """Whether it is fresh, and of this loop. Asks the socket too, as a busy loop may not have noticed yet that the
+        server has closed it."""
+        return self._loop is asyncio.get_running_loop() and self.is_fresh and not is_closed(self._fd)
 
     def write(self, request: bytes) -> None:
         """Sends a request. Raises OSError."""
         if self._transport.is_closing():
             raise ConnectionResetError
-        self._response = Response()
-        self._answered.clear()
+        self._response, self._is_answered, self._woken = Response(), False, self._loop.create_future()
         self._transport.write(request)
 
-    async def read(self, timeout_s: float) -> Response:
-        """Waits for the whole response. Raises OSError. May be called again after a timeout."""
-        async with asyncio.timeout(timeout_s):
-            await self._answered.wait()
+    async def read(self, timeout_s: float, size_max: int = sys.maxsize) -> Response:
+        """Waits for the whole response, or pauses after about `size_max` more bytes and returns an incomplete one.
+        Raises OSError. May be called again after a pause or a timeout."""
+        if not self._is_answered:
+            if self._room < 0 and not self._transport.is_closing():
+                self._transport.resume_reading()
+            if self._woken.done():
+                self._woken = self._loop.create_future()
+            self._room, timer = size_max, self._loop.call_later(timeout_s, self._wake, TimeoutError)
+            try:
+                if timeout := await self._woken:
+                    raise timeout
+            finally:
+                timer.cancel()
         if self._error is not None:
             raise self._error
         self._used_s = self._loop.time()
@@ -176,7 +195,7 @@ class _Connection(asyncio.Protocol):
         self._fd = transport.get_extra_info("socket").fileno()
 
     def data_received(self, data: bytes) -> None:
-        if self._answered.is_set():
+        if self._is_answered:
             self.close()
             return
         try:
@@ -184,12 +203,22 @@ class _Connection(asyncio.Protocol):
         except OSError as error:
             self._error = error
         if self._error is not None or self._response.is_complete:
-            self._answered.set()
+            self._is_answered = True
+        else:
+            self._room -= len(data)
+            if self._room >= 0:
+                return
+            self._transport.pause_reading()
+        self._wake()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if not self._answered.is_set():
+        if not self._is_answered:
             if isinstance(exc, OSError):
-                self._error = exc
-                self._answered.set()
+                self._error, self._is_answered = exc, True
+                self._wake()
             else:
                 self.data_received(b"")
+
+    def _wake(self, timeout: type[TimeoutError] | None = None) -> None:
+        if not self._woken.done():
+            self._woken.set_result(timeout)
