@@ -32,6 +32,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Self
 
+NO_DEDUP_ID = (
+    "The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly"
+)
+NO_DEAD_LETTER_QUEUE = "Source queue must be configured as a Dead Letter Queue"
+SUBSCRIPTION_EXISTS = "Subscription already exists with different attributes"
+"""These errors share their codes with others, so the commands tell them by their texts."""
+
 
 class CqsError(Exception):
     """Serves as the base of all errors that CQS raises on purpose. `str(error)` may be shown to the user who caused it.

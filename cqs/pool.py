@@ -21,6 +21,8 @@ from hashlib import blake2b
 import msgspec
 
 PRIORITY_DEFAULT, PRIORITY_MAX = 5, 9
+DELIVER_AT = "cqs.deliver-at"
+"""The message attribute with the time at which a job is due. The error that refuses its value names it."""
 KEY_LENGTH_MAX = 256
 WEIGHT_MAX = 100
 _DIGEST_MAX = 1 << 59

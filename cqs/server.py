@@ -81,6 +81,7 @@ from cqs.service.webhooks.sender import SenderContext
 from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.util.aio import wait_for_any
+from cqs.util.disclosure import Refusal
 from cqs.util.failures import Failures, find_failures
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import Loop, keep_running
@@ -630,9 +631,9 @@ async def _listen(http: HttpServer, engine: Engine, process: _Process) -> AsyncI
 
 def _why_not_ready(server: _Server, stop: Shutdown) -> str:
     if stop.requested.is_set():
-        return "stopping"
+        return Refusal.STOPPING.value
     if server.engine.waiters.is_draining:
-        return "draining"
+        return Refusal.DRAINING.value
     return server.readiness.explain_refusal() or (server.pair.election.refusal if server.pair else "")
 
 

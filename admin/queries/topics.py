@@ -53,12 +53,13 @@ class Trouble(NamedTuple):
 
 class _Troubled(NamedTuple):
     """Holds a trouble with what decides who may see it. `topic` lacks its subscriptions; `account` is the
-    subscriber's."""
+    subscriber's, and `brief` is the problem without its details."""
 
     topic: Topic
     account: str
     is_webhook: bool
     trouble: Trouble
+    brief: str
 
 
 async def find_topic(context: RequestContext, *permissions: str) -> CompiledTopic:
@@ -159,7 +160,10 @@ async def list_troubled(context: RequestContext) -> list[Trouble]:
                     if problem or (depth and depth.messages):
                         label = one.endpoint.rpartition(":")[2] if one.is_queue else one.endpoint
                         trouble = Trouble(topic.key, label, problem)
-                        found.append(_Troubled(bare, _get_account(one), one.is_webhook, trouble))
+                        brief = problems.find_problem(
+                            mode, topic, one, engine.registry.get, context.now_ms, is_brief=True
+                        )
+                        found.append(_Troubled(bare, _get_account(one), one.is_webhook, trouble, brief))
         return found
 
     def weigh(rows: list[_Troubled]) -> int:
@@ -182,7 +186,7 @@ def _censor(context: RequestContext, found: _Troubled) -> Trouble:
         with suppress(AccessDenied):
             _authorize(context, found.topic, READING)
             return found.trouble
-    return Trouble(found.topic.key, "a webhook", found.trouble.problem.partition(":")[0])
+    return Trouble(found.topic.key, "a webhook", found.brief)
 
 
 async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicName]:

@@ -26,11 +26,9 @@ from collections.abc import Callable, Iterable
 
 from cqs.clock import Clock
 from cqs.store.coordination import Node
+from cqs.util.disclosure import Refusal
 
-LEASE_EXPIRED = (
-    "This node's heartbeats were interrupted, so another node may have served in its place. It serves again once it "
-    "has reached the store and emptied its cache."
-)
+LEASE_EXPIRED = f"{Refusal.INTERRUPTED} It serves again once it has reached the store and emptied its cache."
 
 
 class Exclusion:

@@ -22,7 +22,7 @@ from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.definitions.handler import Handler
 from cqs.consumer.definitions.hooks import Hooks, Outbox, Service
 from cqs.consumer.definitions.registry import SHARED, Registry, import_all
-from cqs.consumer.job import Failure, Job, JobResult, PreparedJob
+from cqs.consumer.job import Failure, InvalidTask, Job, JobResult, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
 from cqs.consumer.task import Task
@@ -76,9 +76,9 @@ class App(Registry):
 
     def _add(self, handler: Handler) -> None:
         if handler.producer not in (None, self._producer):
-            raise ValueError(f"task {handler.name} belongs to another App, which has discovered it first")
+            raise InvalidTask(f"task {handler.name} belongs to another App, which has discovered it first")
         if self._handlers.setdefault(handler.name, handler) is not handler:
-            raise ValueError(f"there are two tasks called {handler.name}; give one another with name=")
+            raise InvalidTask(f"there are two tasks called {handler.name}; give one another with name=")
         handler.pool, handler.hooks, handler.producer = handler.pool or self._pool, self.hooks, self._producer
         if handler.schedule is not None:
             scheduler = Scheduler(self._handlers, self._producer, handler.pool)

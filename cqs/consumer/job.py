@@ -177,3 +177,7 @@ def get_current_job() -> Job:
     if (job := CURRENT.get(None)) is None:
         raise LookupError("no job is running: enqueue the task, and run it with `cqs work` or `app.run_until_idle()`")
     return job
+
+
+class InvalidTask(TypeError, ValueError):
+    """Raised when a task can't be defined, because of its function, its options or its name."""

@@ -19,7 +19,7 @@ from cqs.cache.redis.health import (
     read_memory_max,
 )
 from cqs.cache.redis.probe import FAILS
-from cqs.cache.redis.replies import ConnectionLost, in_words
+from cqs.cache.redis.replies import UNREACHABLE, ConnectionLost, find_causes, in_words
 from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cache.redis.url import Address
@@ -115,19 +115,19 @@ _TO_DO = (
 def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding:
     if isinstance(failure, Unfit):
         return error(part, failure.reason, failure.to_do)
-    reason = in_words(failure, address)
-    if address.sentinels and (to_do := advise_on_discovery(reason)):
+    reason, causes = in_words(failure, address), find_causes(failure, address)
+    if address.sentinels and (to_do := advise_on_discovery(reason, causes)):
         return error(part, reason, to_do)
-    for words, to_do in _TO_DO:
-        if reason.startswith(words):
+    for cause, to_do in _TO_DO:
+        if cause in causes:
             return error(part, reason, to_do)
     if isinstance(failure, ConnectionLost):
-        reason = f"can't be reached: {reason}"
+        reason, causes = f"{UNREACHABLE}: {reason}", {UNREACHABLE}
     if address.tls and re.search("(?i)ssl|certificate|closed|reset|broken pipe", reason):
         return error(part, f"it {reason}", _SET_TLS)
     if "reset by peer" in reason:
         return error(part, f"it {reason}", "write rediss:// if it uses TLS; otherwise check its log and the network")
-    if reason.startswith("can't be reached"):
+    if UNREACHABLE in causes:
         return error(
             part, f"it {reason}", "start it, or correct its address; check the network between it and this machine"
         )

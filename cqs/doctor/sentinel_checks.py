@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 
 from cqs.cache.redis import health
-from cqs.cache.redis.replies import TOO_LITTLE
+from cqs.cache.redis.replies import NEEDLESS_LOGIN, NO_LOGIN, TOO_LITTLE, WRONG_LOGIN, Unusable
 from cqs.cache.redis.sentinel import NO_MASTER, Master, ask, lacks_quorum, list_sentinels, read_master
 from cqs.cache.redis.url import Address
 from cqs.util.finding import Finding, warning
@@ -22,7 +23,8 @@ async def check_sentinels(part: str, address: Address) -> list[Finding]:
         if isinstance(answer, Master):
             masters[place] = str(Address(*answer.place))
         else:
-            findings.append(warning(part, f"Sentinel {place}: {answer}", _advise_on_sentinel(str(answer))))
+            to_do = _advise_on_sentinel(str(answer), answer.causes if isinstance(answer, Unusable) else ())
+            findings.append(warning(part, f"Sentinel {place}: {answer}", to_do))
     if len(set(masters.values())) > 1:
         named = ", ".join(f"{place} names {master}" for place, master in masters.items())
         to_do = "unless a failover is under way, check their configuration and the network between them"
@@ -39,10 +41,10 @@ async def check_sentinels(part: str, address: Address) -> list[Finding]:
     return findings
 
 
-def advise_on_discovery(reason: str) -> str:
+def advise_on_discovery(reason: str, causes: Collection[str]) -> str:
     """Returns what to do if a server can't be used because of its Sentinels or of what they announce, else ""."""
-    if reason.startswith(NO_MASTER):
-        return _advise_on_sentinel(reason)
+    if NO_MASTER in causes:
+        return _advise_on_sentinel(reason, causes)
     if _WRONG_IP in reason:
         return (
             "Sentinel announces an IP address: add it to the certificate, or set resolve-hostnames and "
@@ -51,15 +53,15 @@ def advise_on_discovery(reason: str) -> str:
     return "add the name that Sentinel announces to the certificate" if _WRONG_NAME in reason else ""
 
 
-def _advise_on_sentinel(reason: str) -> str:
+def _advise_on_sentinel(reason: str, causes: Collection[str]) -> str:
     if _WRONG_IP in reason or _WRONG_NAME in reason:
         return "write each Sentinel's host as its certificate has it"
     if "SSL" in reason:
         return (
             "set redis_ca to the Sentinels' authority, and redis_tls_cert and redis_tls_key if they want a certificate"
         )
-    if TOO_LITTLE in reason:
+    if TOO_LITTLE in causes:
         return "on each Sentinel, ACL SETUSER <user> +sentinel|get-master-addr-by-name +sentinel|master"
-    if "password" in reason:
+    if any(one in causes for one in (WRONG_LOGIN, NO_LOGIN, NEEDLESS_LOGIN)):
         return "correct redis_sentinel_user and redis_sentinel_password"
     return "start the Sentinels, or correct their addresses or the master's name"

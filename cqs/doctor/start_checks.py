@@ -18,7 +18,7 @@ from cqs.queue import Queue
 from cqs.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
 from cqs.store.backend import Catalogued
-from cqs.store.election import STANDING_BY
+from cqs.util.disclosure import STANDING_BY
 from cqs.util.finding import Finding, error, ok, warning
 
 

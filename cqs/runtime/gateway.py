@@ -55,7 +55,7 @@ from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
 from cqs.store.election import Election, count_standbys
-from cqs.util.disclosure import may_see_details, redact_refusal
+from cqs.util.disclosure import Refusal, may_see_details, redact_refusal
 from cqs.util.tasks import keep_running
 
 HAND_OVER_S = 1.0
@@ -63,7 +63,6 @@ HAND_OVER_S = 1.0
 LINGER_S = 2.0
 """How long a stopping server goes on passing calls on, so that load balancers learn of it before it closes its port."""
 POLL_S, WATCH_S = 0.01, 0.25
-_CHANGING = "This server is taking over or handing over."
 
 
 class Gateway:
@@ -192,7 +191,7 @@ class Gateway:
 
     def refuse(self) -> str:
         """Returns why the empty engine serves nothing."""
-        return self._election.refusal or _CHANGING
+        return self._election.refusal or Refusal.CHANGING.value
 
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
         """Returns why this dispatcher may not serve a call now, or "" if it may."""
@@ -213,7 +212,7 @@ class Gateway:
         """Returns why a call would be better off at another server, or "" if it would not. While no server is active,
         this one can hold a call as well as any other."""
         if self._stopping_since_s is not None:
-            return "stopping"
+            return Refusal.STOPPING.value
         if self._can_place_call():
             return ""
         is_overdue = time.monotonic() - self._served_s >= self._hold_s

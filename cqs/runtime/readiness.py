@@ -23,7 +23,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health
-from cqs.util.disclosure import SEE_LOG
+from cqs.util.disclosure import SEE_LOG, Refusal
 from cqs.util.failures import HANG, STORE, find_failures
 from cqs.util.loops import Loop
 
@@ -33,7 +33,6 @@ CLOCK_SKEW_MS_MAX = 2_000
 SHED_CHECKS = 3
 """How many checks in a row must fail before clients are sent to other nodes. They outlast the time in which all nodes
 notice that a Redis server has failed, or is back."""
-_SHEDDING = "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server."
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
 _log = structlog.get_logger("cqs.readiness")
 
@@ -96,7 +95,7 @@ class Readiness:
         trouble, which is the usual cause."""
         refusal, store = self._membership.exclusion.refusal, self._troubles.get("store")
         reason = self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
-        return reason or (" ".join([_SHEDDING, *self.troubles]) if self.is_shedding() else "")
+        return reason or (" ".join([Refusal.SHEDDING, *self.troubles]) if self.is_shedding() else "")
 
     def list_first_texts(self) -> list[str]:
         """Returns the troubles in the words that were logged when they began, which do not change while they last."""
@@ -130,7 +129,7 @@ class Readiness:
             problem = " ".join([*refusals, problem])
             text = f"The store is unreachable: sends and receives may fail. {problem}"
             if self._membership.is_cut_off:
-                text = self.fatal = f"The store is unreachable: nothing is served. {problem}"
+                text = self.fatal = f"{Refusal.NO_STORE} {problem}"
             found.append(Degradation("store", text, "store"))
         if is_fatal:
             self.fatal = trouble

@@ -32,6 +32,7 @@ from cqs.errors import (
 from cqs.jobs.job_body import remove_past_expiry
 from cqs.jobs.job_id import keep_job_id
 from cqs.message import Attribute
+from cqs.pool import DELIVER_AT
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import visibility
@@ -114,7 +115,7 @@ def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits, *
         kept = remove_failure(kept)
     if target.pool is not None:  # these times were meant for the first send
         is_rescheduled = edits.delay_ms is not None
-        outdated = {pool_rules.SEND_BEFORE, *([pool_rules.DELIVER_AT] if is_rescheduled else [])}
+        outdated = {pool_rules.SEND_BEFORE, *([DELIVER_AT] if is_rescheduled else [])}
         kept = tuple(one for one in kept if one.name not in outdated or one not in message.attributes)
     return MessageInput(
         body=body,

@@ -12,7 +12,7 @@ from hashlib import sha256
 import msgspec
 
 from cqs import limits
-from cqs.errors import InvalidMessageContents, InvalidParameterValue, MissingParameter
+from cqs.errors import NO_DEDUP_ID, InvalidMessageContents, InvalidParameterValue, MissingParameter
 from cqs.invocation import Invocation
 from cqs.jobs.job_id import is_job_id, remove_job_id
 from cqs.message import Attribute
@@ -23,9 +23,6 @@ NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
 up to a million digits."""
 _PLAIN = b"\t\n\r" + bytes(range(0x20, 0x7F))
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
-NO_DEDUP_ID = (
-    "The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly"
-)
 
 
 class MessageInput(msgspec.Struct, frozen=True, gc=False):

@@ -12,9 +12,6 @@ from typing import NamedTuple, Protocol
 
 from cqs.store.interface import PairServer
 
-STANDING_BY = "This server stands by."
-"""Begins the refusal of a standby that could take over."""
-
 
 class StandbyHealth(NamedTuple):
     """Holds what a standby has learned by rehearsing a takeover; texts are sentences."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterable
+from enum import StrEnum
 from typing import Any, Protocol
 
 from cqs.util.net import parse_address
@@ -16,20 +17,25 @@ SEE_LOG = "The server's log has the details."
 UNAVAILABLE = f"This server can't serve now. {SEE_LOG}"
 ELSEWHERE = "elsewhere"
 """The word that replaces the active server's name. `cqs drain` waits until an active server is named."""
-_ACTIVE = "This server stands by. The active server is "
-_PUBLIC_OPENINGS = (
-    "stopping",
-    "draining",
-    "This server stands by. No server is active yet.",
-    "This server stands by, and can't take over.",
-    "This server is taking over or handing over.",
-    "This server can't use the database.",
-    "This server could not renew its term in time.",
-    "The store is unreachable: nothing is served.",
-    "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server.",
-    "This node's heartbeats were interrupted, so another node may have served in its place.",
-)
+STANDING_BY, ACTIVE_IS = "This server stands by.", "The active server is"
+"""The first begins the refusal of a standby that could take over, and the second precedes a name in it."""
 _FORWARDED = (b"forwarded", b"x-real-ip", b"via")
+
+
+class Refusal(StrEnum):
+    """Lists the openings of a refusal that anybody may read; details may follow them. The commands and servers of other
+    versions read them too, so they never change."""
+
+    STOPPING = "stopping"
+    DRAINING = "draining"
+    NONE_ACTIVE = f"{STANDING_BY} No server is active yet."
+    UNFIT_STANDBY = "This server stands by, and can't take over."
+    CHANGING = "This server is taking over or handing over."
+    NO_DATABASE = "This server can't use the database."
+    TERM_LAPSED = "This server could not renew its term in time."
+    NO_STORE = "The store is unreachable: nothing is served."
+    SHEDDING = "This node can't reach a Redis server that other nodes reach, so it delivers nothing from that server."
+    INTERRUPTED = "This node's heartbeats were interrupted, so another node may have served in its place."
 
 
 class HttpRequest(Protocol):
@@ -46,9 +52,9 @@ class HttpRequest(Protocol):
 
 def redact_refusal(reason: str) -> str:
     """Returns a stranger's version of why a server does not serve; "" stays ""."""
-    if reason.startswith(_ACTIVE):
-        return f"{_ACTIVE}{ELSEWHERE}."
-    return reason and next((one for one in _PUBLIC_OPENINGS if reason.startswith(one)), UNAVAILABLE)
+    if reason.startswith(opening := f"{STANDING_BY} {ACTIVE_IS} "):
+        return f"{opening}{ELSEWHERE}."
+    return reason and next((one.value for one in Refusal if reason.startswith(one)), UNAVAILABLE)
 
 
 def may_see_details(request: HttpRequest, token: str = "") -> bool:

@@ -26,15 +26,15 @@ WRITE_MS_MAX = 30_000
 ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 """Every store keeps messages at least this long, whatever the clocks of its nodes say."""
 CLOCKS, MISSING_NODE = "a difference between clocks", "the absence of a node's journal"
-_CRASH = "the crash of"
 _SELF_EVIDENT = {Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE, Kind.STORED_CORRUPTED}
+_GAPS = ("gap", "kill", "crash")
 _EXCUSED = {
-    **dict.fromkeys(("gap", "kill"), set(Kind) - _SELF_EVIDENT),
+    **dict.fromkeys(_GAPS, set(Kind) - _SELF_EVIDENT),
     "damage": set(Kind),
     "node": set(Kind) - _SELF_EVIDENT - {Kind.NOT_SENT},
     "clock": {Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS},
 }
-DoubtKind = Literal["gap", "kill", "damage", "node", "clock"]
+DoubtKind = Literal["gap", "kill", "crash", "damage", "node", "clock"]
 
 
 class Doubt(NamedTuple):
@@ -96,14 +96,14 @@ class Evidence:
             return Judgement(found_ms, Status.PENDING)
         for doubt in self.doubts:
             if kind in _EXCUSED[doubt.kind] and self._touches(doubt, since_ms, found_ms):
-                is_fault = delivery and kind is not Kind.RESURRECTED and doubt.text.startswith(_CRASH)
+                is_fault = delivery and kind is not Kind.RESURRECTED and doubt.kind == "crash"
                 status = Status.EXPLAINED if is_fault else Status.UNDECIDED
                 return Judgement(found_ms, status, doubt.text, doubt.from_ms if doubt.is_gap else 0)
         return Judgement(found_ms, Status.VIOLATION)
 
     def has_gap(self, sent_ms: int) -> bool:
         """Returns whether a send of that time may be among missing events, since the journal began."""
-        gaps = (doubt for doubt in self.doubts if doubt.kind in ("gap", "kill"))
+        gaps = (doubt for doubt in self.doubts if doubt.kind in _GAPS)
         is_known = self.began_ms <= sent_ms and self.forgotten_ms < sent_ms
         return is_known and any(self._touches(gap, sent_ms, sent_ms) for gap in gaps)
 
@@ -127,7 +127,7 @@ def list_doubts(gaps: Iterable[Gap], summaries: Iterable[FileSummary]) -> list[D
     doubts = [Doubt("gap", f"the sampled journal of {node}", min(ms), max(ms)) for (node, _), ms in spans.items()]
     for gap in gaps:
         is_end = gap.kind in (GapKind.NO_END, GapKind.NO_LAST)
-        kind: DoubtKind = "damage" if gap.kind in CHANGED else "kill" if is_end else "gap"
-        text = f"{_CRASH} {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
+        kind: DoubtKind = "damage" if gap.kind in CHANGED else "crash" if gap.is_crash else "kill" if is_end else "gap"
+        text = f"the crash of {gap.node}" if gap.is_crash else f"a gap in the journal of {gap.node or 'some server'}"
         doubts.append(Doubt(kind, text, max(gap.from_ms or 0, 0), gap.until_ms or NEVER_MS))
     return sorted(set(doubts), key=lambda doubt: (doubt.from_ms, doubt))

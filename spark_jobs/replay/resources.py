@@ -116,7 +116,7 @@ def may_change_visibility(client: Client, url: str) -> bool:
     try:
         client.call("ChangeMessageVisibility", {"QueueUrl": url, "ReceiptHandle": "none", "VisibilityTimeout": 0})
     except CallFailed as error:
-        return "AccessDenied" not in str(error)
+        return "AccessDenied" not in error.code and error.status != 403
     return True
 
 

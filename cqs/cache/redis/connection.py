@@ -30,10 +30,12 @@ from redis.exceptions import InvalidResponse, RedisError
 
 from cqs.cache.redis.driver import Driver, build_pool
 from cqs.cache.redis.replies import (
+    UNREACHABLE,
     ConnectionLost,
     NoRoom,
     Reply,
     describe,
+    find_causes,
     in_words,
     is_reply,
     translate,
@@ -84,6 +86,8 @@ class Connection:
         self._runner: asyncio.Task[None] | None = None
         self._lost, self._gained = asyncio.Event(), asyncio.Event()
         self._reason, self._is_refused = "not connected yet", False
+        self.causes: set[str] = set()
+        """The known causes for which the server has refused the last attempt to connect."""
         self.losses = 0
         """Number of connections that were lost or given up."""
 
@@ -109,8 +113,8 @@ class Connection:
     def reason(self) -> str:
         """Why the connection is silent or missing, or was missing last time, in words."""
         if self.is_silent:
-            return f"can't be reached: no answer for {self._timeout_s:.3g} s"
-        return self._reason if self._is_refused else f"can't be reached: {self._reason}"
+            return f"{UNREACHABLE}: no answer for {self._timeout_s:.3g} s"
+        return self._reason if self._is_refused else f"{UNREACHABLE}: {self._reason}"
 
     async def connected(self, timeout_s: float) -> bool:
         """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.util.eager`)."""
@@ -250,6 +254,7 @@ class Connection:
             except Exception as error:  # Even a bug, for example in a greeting, must not end the retries.
                 is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
                 reason = in_words(error, self.address) or "timeout while connecting"
+                self.causes = find_causes(error, self.address) if is_refused else set()
                 stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
                 self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
                 if self._loop.time() - began_s >= self._timeout_s / 2:

@@ -15,9 +15,8 @@ from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainS
 from redis.asyncio.connection import AbstractConnection, DefaultParser
 from redis.exceptions import AuthenticationError, InvalidResponse, RedisError
 
-from cqs.cache.redis.replies import explain_login, find_os_error, is_reply
+from cqs.cache.redis.replies import Unusable, explain_login, find_os_error, is_reply
 from cqs.cache.redis.url import Address
-from cqs.errors import CacheUnavailable
 from cqs.util.resolver import RESOLVER
 
 READ_BYTES_MAX = 1 << 18
@@ -38,7 +37,8 @@ class Driver(AbstractConnection):
             # redis-py 8.1 wraps the error of a login on a unix socket.
             cause = error.__cause__ if isinstance(error.__cause__, RedisError) else error
             if is_reply(cause) or isinstance(cause, AuthenticationError | InvalidResponse):
-                raise CacheUnavailable(explain_login(cause)) from None
+                words = explain_login(cause)
+                raise Unusable(words, words) from None
             raise
 
     def abort(self) -> None:

@@ -17,10 +17,9 @@ from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.call_counter import add_counter
 from cqs.cache.redis.connection import Send
 from cqs.cache.redis.expiry import name_incarnation
-from cqs.cache.redis.replies import NoRoom, Refused, Reply
+from cqs.cache.redis.replies import NoRoom, Refused, Reply, Unusable
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import all_scripts
-from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.pool import Pool
 from cqs.sharding.shard import Shard
@@ -43,9 +42,9 @@ async def probe_scripts(send: Send, is_swept: bool = False) -> bool:
     except NoRoom:
         return False
     except Refused as error:
-        raise CacheUnavailable(f"{FAILS}: {str(error).partition(': ')[2]}") from error
+        raise Unusable(f"{FAILS}: {str(error).partition(': ')[2]}", FAILS) from error
     except (LookupError, TypeError, ValueError) as error:
-        raise CacheUnavailable(f"{FAILS}: its answers are not those of Redis") from error
+        raise Unusable(f"{FAILS}: its answers are not those of Redis", FAILS) from error
     return True
 
 
@@ -68,7 +67,7 @@ async def _try_shard(send: Send, now_ms: int, is_swept: bool, is_fifo: bool, poo
     await cleaner.drop(shard)
     try:
         if not await _pass_message(cache, shard, pool, Message(1, "probe", now_ms, group="probe" if is_fifo else None)):
-            raise CacheUnavailable(f"{FAILS}: it does not keep what it is given")
+            raise Unusable(f"{FAILS}: it does not keep what it is given", FAILS)
     finally:
         await cleaner.drop(shard)
 

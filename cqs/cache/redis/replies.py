@@ -25,6 +25,14 @@ class UnknownScript(Refused):
     """Raised when Redis answers NOSCRIPT: it was restarted, or its scripts were flushed."""
 
 
+class Unusable(CacheUnavailable):
+    """Raised when a server can't be used. `causes` has those that are known, such as WRONG_LOGIN."""
+
+    def __init__(self, text: str, *causes: str) -> None:
+        super().__init__(text)
+        self.causes = causes
+
+
 _UNFIT = ("LOADING", "READONLY", "MASTERDOWN", "MISCONF", "BUSY", "NOAUTH", "NOPERM", "CLUSTERDOWN")
 """Errors that make the server unusable at the moment, whatever the call."""
 
@@ -75,6 +83,7 @@ NEEDLESS_LOGIN = "a password is given but the server has none"
 PROTECTED = "it accepts connections from its own machine only (protected mode)"
 NO_AUTH = "it does not accept the command AUTH"
 TOO_LITTLE = "the user lacks permissions"
+UNREACHABLE = "can't be reached"
 _FULL = "ERR max number of clients reached"
 _WORDS = (
     ("without any password configured", NEEDLESS_LOGIN),
@@ -93,6 +102,13 @@ def in_words(error: Exception, server: object) -> str:
     if reason.startswith("NOPERM"):
         return f"{TOO_LITTLE} ({reason})"
     return next((words for theirs, words in _WORDS if theirs in reason), reason)
+
+
+def find_causes(error: Exception, server: object) -> set[str]:
+    """Returns the causes that our error carries, or that Redis' own text in it shows."""
+    reason = describe(error).removeprefix(f"Redis {server}: ")
+    shown = {TOO_LITTLE} if reason.startswith("NOPERM") else {words for theirs, words in _WORDS if theirs in reason}
+    return shown.union(error.causes if isinstance(error, Unusable) else ())
 
 
 def explain_login(error: Exception) -> str:

@@ -17,7 +17,7 @@ from redis.asyncio import Sentinel
 from redis.exceptions import RedisError, ResponseError
 
 from cqs.cache.redis.driver import build_pool
-from cqs.cache.redis.replies import NO_LOGIN, TOO_LITTLE, in_words, is_reply
+from cqs.cache.redis.replies import NO_LOGIN, TOO_LITTLE, UNREACHABLE, Unusable, find_causes, in_words, is_reply
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
@@ -62,7 +62,8 @@ async def find_master(address: Address, timeout_s: float) -> Address:
         host, port = choose_master(masters).place
         return replace(address, host=host, port=port, sentinels=())
     reasons = [f"{place}: {one}" for place, one in zip(places, answers, strict=True)]
-    raise CacheUnavailable(f"{NO_MASTER} ({'; '.join(reasons)})")
+    causes = [cause for one in answers if isinstance(one, Unusable) for cause in one.causes]
+    raise Unusable(f"{NO_MASTER} ({'; '.join(reasons)})", NO_MASTER, *causes)
 
 
 def choose_master(masters: Sequence[Master]) -> Master:
@@ -78,7 +79,7 @@ async def ask(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], tim
     try:
         return await _ask_once(replace(place, password=""), read, timeout_s)
     except CacheUnavailable as error:
-        if not (place.password and str(error).startswith((NO_LOGIN, TOO_LITTLE))):
+        if not (place.password and find_causes(error, place) & {NO_LOGIN, TOO_LITTLE}):
             raise
     return await _ask_once(place, read, timeout_s)
 
@@ -90,7 +91,7 @@ async def _ask_once(place: Address, read: Callable[[Sentinel, str], Awaitable[T]
             return await read(sentinel, place.service)
     except (RedisError, OSError) as error:
         reason = in_words(error, place)
-        raise CacheUnavailable(reason if is_reply(error) else f"can't be reached: {reason}") from error
+        raise Unusable(reason if is_reply(error) else f"{UNREACHABLE}: {reason}", *find_causes(error, place)) from error
     except (LookupError, TypeError, ValueError) as error:
         raise CacheUnavailable("its answers are not those of a Sentinel") from error
 

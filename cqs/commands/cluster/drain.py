@@ -10,11 +10,11 @@ import click
 from cqs.client import CallFailed, Client
 from cqs.client.options import split_endpoints
 from cqs.commands.server_command import Session, server_command
-from cqs.util.disclosure import ELSEWHERE
+from cqs.util.disclosure import ACTIVE_IS, ELSEWHERE
 from cqs.util.plural import counted
 
 WAIT_S_MAX, POLL_S = 30.0, 0.1
-_ACTIVE = re.compile(r"The active server is (\S+)\.")
+_ACTIVE = re.compile(rf"{ACTIVE_IS} (\S+)\.")
 
 
 @server_command

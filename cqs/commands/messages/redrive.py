@@ -10,6 +10,7 @@ import click
 from cqs.client import CallFailed
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
+from cqs.errors import NO_DEAD_LETTER_QUEUE
 from cqs.limits import MOVE_RATE_MAX
 
 POLL_S = 1.0
@@ -61,7 +62,7 @@ def _start_task(session: Session, source: str, destination: str | None, rate: in
             "StartMessageMoveTask", SourceArn=source, DestinationArn=destination, MaxNumberOfMessagesPerSecond=rate
         )
     except CallFailed as error:
-        if "configured as a Dead Letter Queue" not in str(error):
+        if NO_DEAD_LETTER_QUEUE not in str(error):
             raise
         raise error.hinted("no queue names it in its RedrivePolicy (`cqs set QUEUE` shows that)") from error
 

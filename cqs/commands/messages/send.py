@@ -13,8 +13,9 @@ import click
 from cqs.client import CallFailed
 from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_attributes, read_body
 from cqs.commands.server_command import Session, server_command
-from cqs.errors import CqsError, InvalidParameterValue
+from cqs.errors import NO_DEDUP_ID, CqsError, InvalidParameterValue
 from cqs.message import Attribute
+from cqs.pool import DELIVER_AT
 from cqs.service.message_lines import Line, LineFormat, batch_lines, parse_lines
 from cqs.service.pools import rules as pool_rules
 from cqs.util.plural import counted
@@ -83,7 +84,7 @@ def command(
             "SendMessage", QueueUrl=url, MessageBody=text, MessageDeduplicationId=dedup_id, **common
         )
     except CallFailed as error:
-        if dedup_id or "ContentBasedDeduplication" not in str(error):
+        if dedup_id or NO_DEDUP_ID not in str(error):
             raise
         raise error.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
     _report(session, answer, "the message")
@@ -91,7 +92,7 @@ def command(
 
 def _is_in_seconds(attributes: Mapping[str, Mapping[str, str]]) -> bool:
     try:
-        return int(attributes[pool_rules.DELIVER_AT]["StringValue"]) in pool_rules.TIMES_IN_SECONDS
+        return int(attributes[DELIVER_AT]["StringValue"]) in pool_rules.TIMES_IN_SECONDS
     except (KeyError, ValueError):
         return False
 

@@ -19,6 +19,7 @@ from cqs.commands.server_command import Session, confirmed, server_command, tabl
 from cqs.commands.topics.kept import kept, purge, redrive
 from cqs.commands.topics.subscribers import find_subscription, infer_protocol, list_webhooks
 from cqs.config.topics import FILTER_SCOPES
+from cqs.errors import SUBSCRIPTION_EXISTS
 from cqs.service.permissions import add_topic_statement
 from cqs.service.pools.rules import infer_type
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
@@ -161,7 +162,7 @@ def subscribe(
             ReturnSubscriptionArn="true",
         )
     except CallFailed as error:
-        if "already exists" in str(error):
+        if SUBSCRIPTION_EXISTS in str(error):
             raise error.hinted("change it in the console, or end it first with `cqs topic unsubscribe`") from error
         raise
     session.report(answer, answer["SubscriptionArn"])

@@ -26,7 +26,7 @@ from cqs.consumer.definitions.arguments import Arguments, read_signature
 from cqs.consumer.definitions.hooks import Hooks
 from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule, is_obsolete
 from cqs.consumer.forks import ForkBoundary
-from cqs.consumer.job import Job, PreparedJob
+from cqs.consumer.job import InvalidTask, Job, PreparedJob
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
 from cqs.util.retry import Backoff
 
@@ -89,11 +89,11 @@ class Handler:
     """Whether the function is async and calls `enter_plain_middleware` itself, in a thread."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for an invalid policy, and TypeError for a function that can't be a task."""
+        """Raises InvalidTask for an invalid policy, or a function that can't be a task."""
         optional = ("retries", "timeout", "soft_timeout", "concurrency", "expires")
         for option in ("inline_retries", "backoff", "max_backoff", *optional):
             if not isinstance(value := getattr(self, option), Number) and not (value is None and option in optional):
-                raise ValueError(f"task {self.name}: {option} is {value!r}; expected a number")
+                raise InvalidTask(f"task {self.name}: {option} is {value!r}; expected a number")
         for option, is_valid, expected in (
             ("retries", self.retries is None or self.retries >= 0, "0 or more, or None"),
             ("inline_retries", self.inline_retries >= 0, "0 or more"),
@@ -117,16 +117,20 @@ class Handler:
             ("overlap", self.overlap or self.schedule is not None, "True, unless the task has a cron expression"),
         ):
             if not is_valid:
-                raise ValueError(f"task {self.name}: {option} is {getattr(self, option)!r}; expected {expected}")
+                raise InvalidTask(f"task {self.name}: {option} is {getattr(self, option)!r}; expected {expected}")
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
-            raise TypeError(f"task {self.name}: a generator can't be a task")
+            raise InvalidTask(f"task {self.name}: a generator can't be a task")
         self.is_async = inspect.iscoroutinefunction(self.function)
         self.is_interrupted_anywhere = self.soft_timeout is not None and not self.is_async
         """Whether a soft timeout may raise an exception at any instruction of the function."""
-        for parameter in read_signature(self.function).parameters.values():
+        try:
+            parameters = read_signature(self.function).parameters
+        except (TypeError, ValueError) as error:
+            raise InvalidTask(str(error)) from error
+        for parameter in parameters.values():
             is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
             if self.schedule is not None and parameter.default is parameter.empty and not is_variadic:
-                raise TypeError(
+                raise InvalidTask(
                     f"task {self.name}: a periodic task gets no arguments, so `{parameter}` needs a default"
                 )
 

@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import structlog
 from cronsim import CronSim, CronSimError
 
-from cqs.consumer.job import Job, Snooze
+from cqs.consumer.job import InvalidTask, Job, Snooze
 
 PERIODIC_ZONE = "cqs.periodic"
 """The message group in which the jobs of coming ticks wait."""
@@ -31,13 +31,13 @@ class Schedule:
     """Computes a periodic task's ticks: the times at which its cron expression says that it is due."""
 
     def __init__(self, task: str, cron: str, timezone: str | tzinfo) -> None:
-        """Checks the expression and the time zone. Raises ValueError, which names the task."""
+        """Checks the expression and the time zone. Raises InvalidTask, which names the task."""
         try:
             self._zone = timezone if isinstance(timezone, tzinfo | None) else ZoneInfo(timezone)
         except (ZoneInfoNotFoundError, TypeError, ValueError, OSError) as error:
-            raise ValueError(f"task {task}: timezone is {timezone!r}; expected one such as 'Europe/Paris'") from error
+            raise InvalidTask(f"task {task}: timezone is {timezone!r}; expected one such as 'Europe/Paris'") from error
         if not isinstance(cron, str):
-            raise ValueError(f"task {task}: cron is {cron!r}; expected a string such as '30 4 * * MON'")
+            raise InvalidTask(f"task {task}: cron is {cron!r}; expected a string such as '30 4 * * MON'")
         self._cron = cron
         self._is_fixed = not any(field.startswith("*") for field in cron.split()[-5:-3])  # minute and hour
         self.received: deque[datetime] = deque(maxlen=1_000)
@@ -46,7 +46,9 @@ class Schedule:
             next(self.list_ticks(datetime.now(UTC)))
         except (CronSimError, StopIteration) as error:
             fault = str(error).lower() or "it never matches"
-            raise ValueError(f"task {task}: cron is {cron!r} ({fault}); expected one such as '30 4 * * MON'") from error
+            raise InvalidTask(
+                f"task {task}: cron is {cron!r} ({fault}); expected one such as '30 4 * * MON'"
+            ) from error
 
     def list_ticks(self, after: datetime) -> Iterator[datetime]:
         """Yields the ticks after a time, in order and in UTC."""

@@ -37,6 +37,7 @@ from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.outbox.tables import Row, Rows, Tables, Unreachable, get_pool, read_clock_ms
 from cqs.consumer.transport import messages
+from cqs.pool import DELIVER_AT
 from cqs.util.retry import Backoff
 
 KEEP_COMPLETED = timedelta(days=45)
@@ -236,7 +237,7 @@ class Relay:
         for (row, job), result in zip(jobs.items(), self._send(pool, list(jobs.values())), strict=True):
             if isinstance(result, str):
                 done.add(row.id)
-            elif job.at_ms and job.at_ms > now_ms and "cqs.deliver-at" in str(result):
+            elif job.at_ms and job.at_ms > now_ms and DELIVER_AT in str(result):
                 # It is due beyond the pool's retention, which only the server knows: ask again when half-way there.
                 early[max((now_ms + job.at_ms) // 2, now_ms + 1_000)].append(row.id)
             else:

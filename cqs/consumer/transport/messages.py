@@ -11,7 +11,7 @@ from cqs.client import MessageAttributeValue
 from cqs.client import SendMessageBatchRequestEntry as Entry
 from cqs.consumer.definitions.handler import Body
 from cqs.consumer.job import PreparedJob
-from cqs.pool import KEY_LENGTH_MAX, PRIORITY_MAX
+from cqs.pool import DELIVER_AT, KEY_LENGTH_MAX, PRIORITY_MAX
 
 _OUTBOX_BYTES = 128
 """The room that is reserved in a message for the id and the key that an outbox adds."""
@@ -24,7 +24,7 @@ def build_entry(job: PreparedJob, number: int = 0) -> Entry:
     body = msgspec.json.encode(Body(job.task, job.args, job.id, job.headers, job.expires_ms, job.tick_ms)).decode()
     is_freed_early = job.key is not None and job.key_until == "started"
     strings = {**job.trace, "cqs.key": job.key, "cqs.key-until": "received" if is_freed_early else None}
-    numbers = {"cqs.priority": job.priority, "cqs.deliver-at": job.at_ms, "cqs.send-before": job.send_before_ms}
+    numbers = {"cqs.priority": job.priority, DELIVER_AT: job.at_ms, "cqs.send-before": job.send_before_ms}
     attributes = {
         name: MessageAttributeValue(data_type=data_type, string_value=str(value))
         for data_type, values in (("String", strings), ("Number", numbers))

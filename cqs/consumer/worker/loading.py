@@ -5,13 +5,13 @@ from __future__ import annotations
 import importlib
 import os
 import sys
-import traceback
 
 import structlog
 
 from cqs.consumer import log
 from cqs.consumer.app import App
 from cqs.consumer.definitions.registry import SHARED
+from cqs.consumer.job import InvalidTask
 from cqs.errors import ConfigError
 
 NAMED_MAX = 100
@@ -37,11 +37,8 @@ def load_app(target: str, endpoint: str | None) -> App:
         if not f"{name}.".startswith(f"{error.name}."):
             raise
         raise ConfigError(f"there is no module {name} in the current directory or among the installed ones") from error
-    except (TypeError, ValueError) as error:
-        callers = (frame.f_code.co_qualname for frame, _ in traceback.walk_tb(error.__traceback__))
-        if any(caller.startswith(("Registry.task.", "App._add")) for caller in callers):
-            raise ConfigError(str(error)) from error
-        raise
+    except InvalidTask as error:
+        raise ConfigError(str(error)) from error
     if endpoint:
         app.use_endpoint(endpoint)
     log.set_up_logging()

@@ -41,6 +41,7 @@ from cqs.cache.interface import Residency
 from cqs.changes.notes import note
 from cqs.coherence.loading.fill import LOAD_S_MAX
 from cqs.errors import (
+    NO_DEAD_LETTER_QUEUE,
     CqsError,
     InvalidParameterValue,
     OutcomeUnknown,
@@ -91,7 +92,7 @@ async def start(
     ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown."""
     source = _source(engine, source_arn)
     if not engine.registry.sources(source, "", 1):
-        raise InvalidParameterValue("Source queue must be configured as a Dead Letter Queue.")
+        raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
     if target_arn:
         await engine.coherence.registry_sync.load_by_arn(target_arn)
         _check_target(engine, source, target_arn)

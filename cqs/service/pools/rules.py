@@ -15,11 +15,11 @@ import msgspec
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
 from cqs.message import Attribute, Message
 from cqs.options.table import POOL, POOL_TAGS
-from cqs.pool import KEY_LENGTH_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
+from cqs.pool import DELIVER_AT, KEY_LENGTH_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
 from cqs.queue import Queue
 
 POOL_TAG = POOL.name
-PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
+PRIORITY, KEY = "cqs.priority", "cqs.key"
 KEY_UNTIL, SEND_BEFORE = "cqs.key-until", "cqs.send-before"
 _TIME_MAX, _TIME_RULE = 1 << 48, "Must be a Number: a Unix time in whole milliseconds."
 TIMES_IN_SECONDS = range(10**9, 10**10)

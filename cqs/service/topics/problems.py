@@ -13,10 +13,17 @@ from cqs.topic import Subscription, Topic
 
 
 def find_problem(
-    mode: Mode, topic: Topic, subscription: Subscription, get_queue: Callable[[QueueName], Queue | None], now_ms: int
+    mode: Mode,
+    topic: Topic,
+    subscription: Subscription,
+    get_queue: Callable[[QueueName], Queue | None],
+    now_ms: int,
+    *,
+    is_brief: bool = False,
 ) -> str:
     """Returns why a subscription gets no copies, in words that follow its endpoint in a sentence. Returns "" if it gets
-    them, or is an e-mail address, which is not meant to."""
+    them, or is an e-mail address, which is not meant to. `is_brief` leaves out a webhook's failure, which may name
+    its host."""
     if subscription.is_queue:
         name = name_of_arn(subscription.endpoint)
         return access.find_problem(mode, topic, get_queue(name) if name else None, now_ms)
@@ -28,6 +35,5 @@ def find_problem(
     failure = queue.tags.get(backlog.FAILURE_TAG, "") if queue else ""
     if subscription.is_cancelled:
         return "was unsubscribed by a visit to its UnsubscribeURL"
-    if subscription.is_pending:
-        return f"is not confirmed: {failure}" if failure else "is not confirmed"
-    return f"fails: {failure}" if failure else ""
+    problem = "is not confirmed" if subscription.is_pending else "fails" if failure else ""
+    return f"{problem}: {failure}" if failure and not is_brief else problem

@@ -11,7 +11,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from cqs.auth.key_ring import KeyRing
-from cqs.errors import InvalidParameter, NotFound, SubscriptionLimitExceeded
+from cqs.errors import SUBSCRIPTION_EXISTS, InvalidParameter, NotFound, SubscriptionLimitExceeded
 from cqs.features import EARLY_SCOPES, WEBHOOKS
 from cqs.identity import Caller
 from cqs.queue import name_of_arn
@@ -90,7 +90,7 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
             existing = rules.change_subscription(current, existing, {"FilterPolicyScope": scope})
             current = current.with_subscription(existing)
         if not rules.is_same({**existing.attributes, **new.attributes}, existing.attributes):
-            raise InvalidParameter("Attributes Reason: Subscription already exists with different attributes")
+            raise InvalidParameter(f"Attributes Reason: {SUBSCRIPTION_EXISTS}")
         return current
 
     changed = await topics.edit(engine, topic, change)

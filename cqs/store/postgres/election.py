@@ -37,7 +37,7 @@ import structlog
 
 from cqs.clock import Clock, RemoteClock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.election import STANDING_BY, StandbyHealth, describe_differences, list_standbys
+from cqs.store.election import StandbyHealth, describe_differences, list_standbys
 from cqs.store.interface import PairServer
 from cqs.store.postgres import schema
 from cqs.store.postgres.connection import CALL_S, Connection, Rows
@@ -45,6 +45,7 @@ from cqs.store.postgres.errors import Fenced, Locked
 from cqs.store.postgres.term import Term
 from cqs.store.postgres.url import Database
 from cqs.util.aio import wait_for_any
+from cqs.util.disclosure import ACTIVE_IS, STANDING_BY, Refusal
 
 LEASE_S, MARGIN_S = 4.0, 1.0
 RENEW_S, POLL_S = 1.0, 0.25
@@ -111,20 +112,20 @@ class PostgresElection:
         if lapse := self._explain_lapse(self.term):
             return lapse
         problem = self._problem or self.term.failure or ("A connection was lost." if self._is_lost.is_set() else "")
-        return problem and f"This server can't use the database. {problem}"
+        return problem and f"{Refusal.NO_DATABASE} {problem}"
 
     def watch_term(self) -> Callable[[], str]:
         return partial(self._explain_lapse, self.term)
 
     def _explain_lapse(self, term: Term) -> str:
         if not term.reason:
-            return "" if self._is_leased else f"This server could not renew its term in time. {self._problem}".rstrip()
+            return "" if self._is_leased else f"{Refusal.TERM_LAPSED} {self._problem}".rstrip()
         if term is not self.term:
             return "This call was made in a term that has ended."
         if problem := self._problem or self.health.failure or self._failure:
-            return f"This server stands by, and can't take over. {problem}"
+            return f"{Refusal.UNFIT_STANDBY} {problem}"
         active = next((one.name for one in self.servers if one.is_active and not one.is_me), "")
-        return f"{STANDING_BY} {f'The active server is {active}' if active else 'No server is active yet'}."
+        return f"{STANDING_BY} {ACTIVE_IS} {active}." if active else Refusal.NONE_ACTIVE.value
 
     @property
     def _is_leased(self) -> bool:

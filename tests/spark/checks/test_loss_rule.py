@@ -47,7 +47,7 @@ def purge(at_s):
 
 
 def crash(from_s, until_s):
-    return Doubt("kill", "the crash of a", from_s * 1_000, until_s * 1_000)
+    return Doubt("crash", "the crash of a", from_s * 1_000, until_s * 1_000)
 
 
 def judge_at_once(steps, evidence):
