@@ -15,13 +15,12 @@ from urllib.parse import urlsplit
 
 from cqs.util import conninfo
 from cqs.util.allowed_hosts import AllowedHosts
+from cqs.util.duration import parse_duration_ms
 from cqs.util.net import Network
 
 _SIZE = re.compile(r"([0-9]{1,18})\s*((?:[kmg]i?)?)b?", re.IGNORECASE)
 _SIZE_UNITS = {"": 1, "k": 1_000, "m": 1_000_000, "g": 1_000_000_000, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}
 _SHOWN_UNITS = (("GB", 10**9), ("MB", 10**6), ("kB", 10**3), ("GiB", 1 << 30), ("MiB", 1 << 20))
-_DURATION = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,18})?)\s*(ms|s|min|m|h|d|)", re.IGNORECASE)
-_DURATION_UNITS = {"ms": 1, "s": 1_000, "": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9_.*?-]{1,80}")
 MASK = "********"
@@ -151,10 +150,7 @@ def duration(low_ms: int, high_ms: int) -> Kind:
     """Returns the kind for a time in ms: seconds, or a number with a unit (ms, s, m, h, d)."""
 
     def read(given: object) -> int:
-        match = _DURATION.fullmatch(str(given).strip()) if isinstance(given, str | int | float) else None
-        if match is None or isinstance(given, bool):
-            raise ValueError
-        time_ms = round(float(match[1]) * _DURATION_UNITS[match[2].lower()])
+        time_ms = parse_duration_ms(str(given))
         if not low_ms <= time_ms <= high_ms:
             raise ValueError
         return time_ms

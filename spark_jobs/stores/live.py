@@ -22,6 +22,7 @@ from datetime import datetime
 
 from pyspark.sql import DataFrame
 
+from cqs.util.duration import parse_duration_ms
 from spark_jobs.checks.window import Window, format_utc
 from spark_jobs.common.arguments import duration_ms
 from spark_jobs.common.errors import JobError
@@ -34,8 +35,8 @@ HEARTBEAT_MS = 15_000
 """An idle server logs a sign of life every ten seconds, and its recorder writes it soon after."""
 WRITTEN_S_MAX = 120.0
 _POLL_S = 0.5
-_AGO = re.compile(r"([1-9][0-9]{0,5})([smhd])")
-_UNITS_MS = {"s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_AGO = re.compile(r"[1-9][0-9]{0,5}[smhd]")
+"""The durations that are spans. A unit is required, since a bare number may be a date."""
 
 
 class BadWindow(JobError):
@@ -94,9 +95,9 @@ def parse_time(text: str) -> Callable[[int], int]:
 
 def parse_span(text: str) -> int:
     """Parses a span such as 4d into milliseconds. Raises argparse.ArgumentTypeError."""
-    if not (parsed := _AGO.fullmatch(text)):
+    if not _AGO.fullmatch(text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a span such as 4d or 36h")
-    return int(parsed[1]) * _UNITS_MS[parsed[2]]
+    return parse_duration_ms(text)
 
 
 @dataclass(frozen=True, slots=True)
