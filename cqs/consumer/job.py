@@ -43,6 +43,10 @@ class SoftTimeout(Exception):
     """
 
 
+class InvalidTask(TypeError, ValueError):
+    """Raised when a task can't be defined, because of its function, its options or its name."""
+
+
 class LeaseLost(RuntimeError):
     """Raised by an outbox's `complete` in a job that `is_cancelled`: another worker may be running it."""
 
@@ -177,7 +181,3 @@ def get_current_job() -> Job:
     if (job := CURRENT.get(None)) is None:
         raise LookupError("no job is running: enqueue the task, and run it with `cqs work` or `app.run_until_idle()`")
     return job
-
-
-class InvalidTask(TypeError, ValueError):
-    """Raised when a task can't be defined, because of its function, its options or its name."""

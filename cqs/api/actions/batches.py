@@ -10,12 +10,12 @@ from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.actions.messages import identify, parse_message
 from cqs.api.context import Context
-from cqs.errors import BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
+from cqs.errors import NO_DEDUP_ID, BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
 from cqs.message import format_sequence
 from cqs.queue import Settings
 from cqs.service import delete, send, visibility
 from cqs.service.engine import Engine
-from cqs.service.message_rules import NO_DEDUP_ID, MessageInput, size_of
+from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.send import Sent
 from cqs.shapes.batches import (
     BatchResultErrorEntry,
