@@ -8,14 +8,18 @@ from contextlib import suppress
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
+from cqs.doctor.catalog_checks import (
+    check_encryption,
+    check_policies,
+    check_queues,
+    check_subscriptions,
+    check_webhooks,
+)
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.key_checks import check_keys
-from cqs.doctor.policy_checks import check_policies
 from cqs.doctor.public_url_checks import check_public_url
-from cqs.doctor.queue_checks import check_encryption, check_queues
 from cqs.doctor.running_server import check_same_store
 from cqs.doctor.start_checks import check_start
-from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
 from cqs.errors import ConfigError, StoreUnavailable
 from cqs.identity import Mode
 from cqs.runtime.backends import build_backend

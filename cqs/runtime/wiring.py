@@ -214,8 +214,7 @@ def build_tracing(config: Config) -> Tracing | None:
     if config.monitoring.traces == "off":
         return None
     try:
-        from cqs.tracing import Tracing
-        from cqs.tracing.provider import build_provider
+        from cqs.tracing import Tracing, build_provider
     except ImportError as error:
         raise CannotStart(f"OpenTelemetry is not installed: {format_install_command('otel')}") from error
     try:

@@ -13,20 +13,28 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import structlog
+from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
+from opentelemetry.sdk.resources import SERVICE_NAME, SERVICE_VERSION, OTELResourceDetector, Resource
 from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor
+from opentelemetry.trace import SpanKind, Tracer, get_current_span
+from opentelemetry.trace.status import StatusCode
 
+from cqs import __version__
 from cqs.cache.interface import QueueCache
+from cqs.metrics.timed import wrapped
 from cqs.store.interface import Store
 from cqs.tracing.calls import TracedDispatcher
-from cqs.tracing.layers import traced
 from cqs.tracing.links import TracingListener
 from cqs.util.aio import with_timeout
 
 CLOSE_S_MAX = 5.0
 _log = structlog.get_logger("cqs.tracing")
+_Call = Callable[..., Awaitable[object]]
 
 
 class Tracing:
@@ -40,11 +48,11 @@ class Tracing:
 
     def cache(self, cache: QueueCache) -> QueueCache:
         """Returns the cache with a span for each call."""
-        return traced(cache, QueueCache, "cache", self._tracer)
+        return wrapped(cache, QueueCache, lambda name, call: _trace(call, f"cache {name}", self._tracer))
 
     def store(self, store: Store) -> Store:
         """Returns the store with a span for each call."""
-        return traced(store, Store, "store", self._tracer)
+        return wrapped(store, Store, lambda name, call: _trace(call, f"store {name}", self._tracer))
 
     def dispatcher(self, *parts: object, **more: object) -> TracedDispatcher:
         """Builds a traced dispatcher; takes the arguments of `Dispatcher`."""
@@ -67,3 +75,32 @@ class Tracing:
             await with_timeout(CLOSE_S_MAX, closed.wait())
         except TimeoutError:
             _log.warning("last_spans_not_exported", waited_s=CLOSE_S_MAX)
+
+
+def build_provider() -> TracerProvider:
+    """Builds the provider that exports spans by OTLP over HTTP, in batches, as the OTEL_* variables say. Raises
+    ValueError for one that can't be used. The caller shuts it down: the exit of the process does not."""
+    ours = Resource({SERVICE_NAME: "cqs", SERVICE_VERSION: __version__})
+    resource = Resource.create().merge(ours).merge(OTELResourceDetector().detect())
+    provider = TracerProvider(resource=resource, shutdown_on_exit=False)
+    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
+    return provider
+
+
+def _trace(call: _Call, name: str, tracer: Tracer) -> _Call:
+    """Wraps a call, so that it becomes a span within a traced API call. Background loops create none."""
+
+    async def spanned(*args: object, **named: object) -> object:
+        if not get_current_span().is_recording():
+            return await call(*args, **named)
+        with tracer.start_as_current_span(
+            name, kind=SpanKind.CLIENT, record_exception=False, set_status_on_exception=False
+        ) as span:
+            try:
+                return await call(*args, **named)
+            except Exception as error:
+                span.set_attribute("error.type", type(error).__name__)
+                span.set_status(StatusCode.ERROR)
+                raise
+
+    return spanned

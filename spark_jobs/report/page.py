@@ -1,10 +1,12 @@
 """The report of one audit: the verdict, the findings, then figures, workload, plots and tables. The page is
-self-contained HTML without scripts; its figures are written beside it as JSON."""
+self-contained HTML without scripts; its figures are written beside it as `report.json`, for the console, for
+`--compare` and for other programs. It has up to two views: what the journal says, and what the clients saw."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from html import escape
 from typing import Any
@@ -20,8 +22,7 @@ from spark_jobs.common.ownership import claim_output
 from spark_jobs.journal.archive import INCOMING
 from spark_jobs.journal.integrity import Gap
 from spark_jobs.report.comparison import FIGURES, read_figures, render_comparison
-from spark_jobs.report.figures import name_views, to_figures
-from spark_jobs.report.findings import render_findings
+from spark_jobs.report.findings import MEANINGS, render_findings
 from spark_jobs.report.groups import render_groups, render_pools, render_topics
 from spark_jobs.report.html import STYLE, bullets, facts, number, section, table
 from spark_jobs.report.load import describe_cut, render_jepsen, render_load
@@ -67,7 +68,7 @@ def write_report(
 ) -> str:
     """Writes page and figures to `output`, and returns the page's path. `before`: the figures of an earlier run to
     compare with; `faults`: descriptions of injected faults, and `faults_by_span` their number, by the span's start."""
-    figures: dict[str, Any] = to_figures(found, load) | {
+    figures: dict[str, Any] = _to_figures(found, load) | {
         "title": title,
         "command": command,
         "made": datetime.now(UTC).isoformat(timespec="seconds"),
@@ -89,7 +90,7 @@ def _page(
     before: Mapping[str, Any] | None,
     answer: Answer | None,
 ) -> str:
-    views, name = name_views(found), figures["view"]
+    views, name = _name_views(found), figures["view"]
     journal, state, title = views.get(JOURNAL), found.verdict.state, escape(figures["title"])
     cut = f'<p class="source">{text}</p>' if (text := describe_cut(load)) else ""
     made = f"{datetime.fromisoformat(figures['made']):%Y-%m-%d %H:%M:%S} UTC"
@@ -160,3 +161,31 @@ def _journal(found: Audit) -> str:
         "sampled": f"one message in {whole.sampled}" if whole.sampled > 1 else "every message",
     }
     return section("The audited journal", facts(details) + gaps)
+
+
+def _name_views(found: Audit | Views) -> dict[str, Audit]:
+    """Returns the result's views by name. An audit by itself is the journal's view."""
+    return found.by_name if isinstance(found, Views) else {JOURNAL: found}
+
+
+def _to_figures(found: Audit | Views, load: Load | None) -> dict[str, Any]:
+    """Converts the result to the content of `report.json`. The top level is the view that `view` names, but for
+    `verdict`, which covers all views. Findings are worst first."""
+    views = _name_views(found)
+    name, differences = (found.leading, found.differences) if isinstance(found, Views) else (JOURNAL, Differences())
+    figures = replace(views[name], verdict=found.verdict).as_dict()
+    if figures["store"] is not None and found.verdict.lost is None:
+        figures["store"]["lost"] = None
+    figures["tables"]["findings"].sort(key=lambda row: list(MEANINGS).index(row["kind"]))
+    return figures | {
+        "totals": _totals(views[name]),
+        "view": name,
+        "views": {one: {"totals": _totals(view), "verdict": asdict(view.verdict)} for one, view in views.items()},
+        "differences": asdict(differences),
+        "load": asdict(load) if load else None,
+    }
+
+
+def _totals(view: Audit) -> dict[str, Any]:
+    rates = {"duplicate_rate": view.totals.duplicate_rate, "loss_rate": view.verdict.loss_rate(view.totals)}
+    return asdict(view.totals) | rates

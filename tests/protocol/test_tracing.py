@@ -28,9 +28,8 @@ from cqs.errors import CannotStart, ConfigError, StoreUnavailable
 from cqs.event_listener import CompositeListener
 from cqs.node import bootstrap
 from cqs.runtime import wiring
-from cqs.tracing import Tracing
+from cqs.tracing import Tracing, build_provider
 from cqs.tracing.origins import parse_traceparent, parse_xray
-from cqs.tracing.provider import build_provider
 from tests.protocol.world import STANDARD, ApiHarness, form_request, json_request, make_world, wire_of
 
 TRACE, SPAN = "5759e988bd862e3fe1be46a994272793", "53995c3f42cd8ad8"

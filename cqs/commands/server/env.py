@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import configparser
 import os
 import shlex
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 
 import click
 
 from cqs.client import CallFailed
-from cqs.commands.aws_profile import has_credentials, read_profile
 from cqs.commands.endpoint import client_of
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.config.settings import Unset
@@ -24,6 +24,13 @@ _KEY_NEEDED = (
     "the server checks signatures: export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY of a key from `cqs key add` or "
     "the console"
 )
+_VARIABLES = (
+    "AWS_ACCESS_KEY_ID",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+)
+_PROFILE_KEYS = ("aws_access_key_id", "credential_process", "role_arn", "sso_account_id", "login_session")
 
 
 @click.command(cls=SettingsCommand)
@@ -57,10 +64,10 @@ def command(sts: bool, keys: bool | None, **given: object) -> None:
     else:
         is_open, missing = _examine(endpoint, {**os.environ, **exports}, is_open)
     notes = [missing]
-    if region is not Unset.REGION and exports.get("AWS_REGION", read_profile(os.environ).get("region")) != region:
+    if region is not Unset.REGION and exports.get("AWS_REGION", _read_profile(os.environ).get("region")) != region:
         notes.append(f"your own region stays; the server's ARNs have {region}")
     if keys is None:
-        keys = os.environ.get("AWS_SECRET_ACCESS_KEY") == _DUMMY or not has_credentials(os.environ)
+        keys = os.environ.get("AWS_SECRET_ACCESS_KEY") == _DUMMY or not _has_credentials(os.environ)
         if is_open and not keys:
             notes.append("your own AWS keys stay, so a client that ignores AWS_ENDPOINT_URL_SQS reaches AWS")
             if account != DEFAULT_ACCOUNT:
@@ -81,7 +88,7 @@ def _choose_regions(default: str) -> dict[str, str]:
     """Returns variables that give each client a region, and change none that a client has. SDKs differ in which of the
     two they read."""
     own = {name: os.environ[name] for name in _REGION_VARIABLES if os.environ.get(name)}
-    if read_profile(os.environ).get("region"):
+    if _read_profile(os.environ).get("region"):
         return own
     return dict.fromkeys(_REGION_VARIABLES, next(iter(own.values()), default)) | own
 
@@ -109,3 +116,22 @@ def _try(endpoint: str, environ: Mapping[str, str]) -> CallFailed | None:
         except CallFailed as error:
             return error
     return None
+
+
+def _has_credentials(environ: Mapping[str, str]) -> bool:
+    """Tells whether the variables or the current profile give an SDK credentials. An instance's role is not seen."""
+    return any(map(environ.get, _VARIABLES)) or any(map(_read_profile(environ).get, _PROFILE_KEYS))
+
+
+def _read_profile(environ: Mapping[str, str]) -> dict[str, str]:
+    """Returns the current profile, as far as its two files can be read."""
+    name = environ.get("AWS_PROFILE") or environ.get("AWS_DEFAULT_PROFILE") or "default"
+    profile: dict[str, str] = {}
+    for variable, default in ("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials"):
+        parser = configparser.RawConfigParser(strict=False)
+        with suppress(configparser.Error, UnicodeError):
+            parser.read(os.path.expanduser(environ.get(variable) or f"~/.aws/{default}"), "utf-8-sig")
+        for section in parser.sections():
+            if section.removeprefix("profile ").strip(" \"'") == name:
+                profile |= parser[section]
+    return profile

@@ -34,7 +34,6 @@ from django.utils.module_loading import import_string
 from cqs.consumer.app import App
 from cqs.consumer.completion import call_plainly
 from cqs.consumer.django.coroutines import run_in_thread
-from cqs.consumer.django.values import Returned, normalize
 from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
 from cqs.limits import GROUP_OR_DEDUP_ID
@@ -111,7 +110,7 @@ class Backend(_Base):
             at=timezone.make_aware(at) if at and timezone.is_naive(at) else at,
             headers=_write_choices(task, declared),
         )
-        job_id = sender.enqueue_sync(normalize(result.args), normalize(result.kwargs), result.enqueued_at)
+        job_id = sender.enqueue_sync(_normalize(result.args), _normalize(result.kwargs), result.enqueued_at)
         result = dataclasses.replace(result, id=job_id)
         _signals.task_enqueued.send(type(self), task_result=result)
         return result
@@ -229,7 +228,7 @@ class Backend(_Base):
             self._finish(result, _Status.FAILED, None)
             raise
         self._finish(result, _Status.SUCCESSFUL, value)
-        return Returned(value)
+        return _Returned(value)
 
     def _finish(self, result: Any, status: object, value: object) -> None:
         """Sets the result's final status, and sends the signal `task_finished`. A receiver that fails is logged; it
@@ -302,3 +301,34 @@ def _convert_priority(priority: int) -> int:
     """Converts Django's priority, from 100 (first) to -100, into a pool's, from 0 (first) to 9. Only the default
     becomes the default."""
     return PRIORITY_DEFAULT + (-math.ceil(priority / 20) if priority > 0 else math.ceil(-priority / 25))
+
+
+class _Returned:
+    """Wraps a return value so that it is converted only when it is stored, like a model of Pydantic. An error in the
+    conversion then can't fail the job."""
+
+    def __init__(self, value: object) -> None:
+        self._value = value
+
+    def model_dump(self, mode: str) -> object:
+        return _normalize(self._value)
+
+
+def _normalize(value: object) -> Any:
+    """Converts a value to the plain types of JSON, as Django's own backends do. Raises ValueError for bytes that are
+    not UTF-8. Leaves other types that Django refuses, such as a datetime."""
+    if value is None or isinstance(value, bool):
+        return value
+    if isinstance(value, str):
+        return str.__str__(value)  # `str` leaves a SafeString as it is
+    if isinstance(value, bytes):
+        return value.decode()
+    if isinstance(value, int | float):
+        return int(value) if isinstance(value, int) else float(value)
+    if isinstance(value, Mapping):
+        return {_normalize_key(key): _normalize(member) for key, member in value.items()}
+    return [_normalize(member) for member in value] if isinstance(value, Sequence) else value
+
+
+def _normalize_key(key: object) -> object:
+    return json.dumps(key) if key is None or isinstance(key, bool) else _normalize(key)

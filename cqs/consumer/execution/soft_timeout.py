@@ -12,18 +12,19 @@ import sys
 import sysconfig
 import threading
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import takewhile
 from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any
 
-from cqs.consumer.execution.queries import cancel_query
 from cqs.consumer.job import SoftTimeout
 
 BLOCKED_S, REPEAT_S = 0.01, 1.0
 """The delays before SIGALRM is sent again: BLOCKED_S in case the handler is in a blocking call, and REPEAT_S in case a
 library swallows the exception."""
+CANCEL_S_MAX = 5.0
 
 
 class SoftLimit:
@@ -128,7 +129,7 @@ class SoftLimit:
             return
         is_first, self.has_raised = not self.has_raised, True
         stack = list(takewhile(lambda one: one is not self._caller, (one for one, _ in walk_stack(frame))))
-        is_cancelled = cancel_query(stack)
+        is_cancelled = _cancel_query(stack)
         self._followed = [one for one in stack if _is_applications(one)]
         if not self._followed:
             raise SoftTimeout
@@ -180,3 +181,28 @@ def _is_applications(frame: FrameType) -> bool:
         return False
     is_library = code.co_filename.startswith(("<", paths["stdlib"])) or "-packages" in code.co_filename
     return not is_library or SoftTimeout.__name__ in code.co_names
+
+
+def _cancel_query(stack: Iterable[FrameType]) -> bool:
+    """Asks PostgreSQL to cancel the query for which one of the frames waits. Returns whether it did ask.
+
+    psycopg does so itself only for KeyboardInterrupt and SystemExit. After any other exception the query goes on, with
+    its locks, even when the process has ended, and the connection refuses to roll back.
+    """
+    psycopg = sys.modules.get("psycopg")
+    if psycopg is None or not hasattr(psycopg, "Connection"):
+        return False
+    for frame in stack:
+        owner = frame.f_locals.get("self") if frame.f_globals.get("__package__") == "psycopg" else None
+        if isinstance(owner, psycopg.Connection):
+            try:
+                if owner.info.transaction_status != psycopg.pq.TransactionStatus.ACTIVE:
+                    return False
+                if hasattr(owner, "cancel_safe"):
+                    owner.cancel_safe(timeout=CANCEL_S_MAX)
+                else:
+                    owner.cancel()
+            except psycopg.Error:
+                return False
+            return True
+    return False

@@ -1,7 +1,7 @@
 """The doctor names the queues that ask for encryption in vain."""
 
 from cqs.config import load
-from cqs.doctor.queue_checks import check_encryption
+from cqs.doctor.catalog_checks import check_encryption
 from cqs.queue import Queue, Settings
 
 PLAIN, KMS = (
