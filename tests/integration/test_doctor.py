@@ -217,6 +217,28 @@ def test_redis_with_one_fault(
 
 
 @needs("redis-server")
+@pytest.mark.parametrize(
+    ("options", "start", "to_do"),
+    [
+        (["--requirepass", PASSWORD], "redis://:wrong@", "correct it in redis://"),
+        (["--requirepass", PASSWORD], "redis://", "write redis://:password@host"),
+        ([], f"redis://:{PASSWORD}@", "set requirepass there"),
+        (["--user", "default", "on", "nopass", "~*", "&*", "+@all", "-@scripting"], "redis://", "ACL SETUSER"),
+        (["--rename-command", "ZADD", ""], "redis://", "undo what makes it refuse"),
+    ],
+)
+async def test_each_refusal_of_a_real_redis_has_its_own_advice(options: list[str], start: str, to_do: str) -> None:
+    (port,) = free_ports(["127.0.0.1"], 1)
+    wanted = Backends(redis=(f"{start}127.0.0.1:{port}",))
+    with RedisProcess(*options, port=port):
+        (refused,) = await check_redis(wanted, None, SystemClock())
+    (gone,) = await check_redis(wanted, None, SystemClock())
+
+    assert refused.to_do.startswith(to_do)
+    assert gone.to_do.startswith("start it")
+
+
+@needs("redis-server")
 def test_private_redis_is_started_and_tried(folder: str, tmp_path: Path) -> None:
     program = tmp_path / "redis-server"
     program.write_text(f'#!/bin/sh\nexec {shutil.which("redis-server")} "$@" --rename-command ZADD ""\n')

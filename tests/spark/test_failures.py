@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from py4j.protocol import Py4JNetworkError
+from pyspark import java_gateway
 
 from spark_jobs.common import session
 from spark_jobs.common.failures import describe_failure, report_failure
@@ -35,6 +36,7 @@ def test_lost_jvm_is_told_with_what_to_look_at(error: Exception) -> None:
 def test_jvm_that_did_not_start_is_told_with_the_java_that_it_needs() -> None:
     text = "[JAVA_GATEWAY_EXITED] Java gateway process exited before sending its port number."
 
+    assert "JAVA_GATEWAY_EXITED" in java_gateway.launch_gateway.__code__.co_consts
     assert "It needs Java 17 or 21" in describe_failure(RuntimeError(text), "1g")
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pyspark
 import pytest
+from pyspark import java_gateway
 
 from spark_jobs import cli
 from spark_jobs.common.errors import JobError
@@ -17,6 +18,15 @@ from tests.needs import needs
 from tests.unit.sources import ROOT
 
 HOME = Path(pyspark.__file__).parent
+
+
+def test_pyspark_has_the_private_parts_that_the_jobs_use():
+    """Some are read with a default, so their absence would fail no job."""
+    context = pyspark.SparkContext
+
+    assert {"_active_spark_context", "_ensure_initialized", "_gateway", "_jvm"} <= set(dir(context))
+    assert {"_jsc", "_accumulatorServer"} <= set(context._do_init.__code__.co_names)
+    assert "proc" in java_gateway.launch_gateway.__code__.co_names
 
 
 @pytest.mark.parametrize(

@@ -34,6 +34,7 @@ from cqs.cache.redis.replies import (
     ConnectionLost,
     NoRoom,
     Reply,
+    Unusable,
     describe,
     find_causes,
     in_words,
@@ -86,7 +87,7 @@ class Connection:
         self._runner: asyncio.Task[None] | None = None
         self._lost, self._gained = asyncio.Event(), asyncio.Event()
         self._reason, self._is_refused = "not connected yet", False
-        self.causes: set[str] = set()
+        self._causes: set[str] = set()
         """The known causes for which the server has refused the last attempt to connect."""
         self.losses = 0
         """Number of connections that were lost or given up."""
@@ -116,6 +117,10 @@ class Connection:
             return f"{UNREACHABLE}: no answer for {self._timeout_s:.3g} s"
         return self._reason if self._is_refused else f"{UNREACHABLE}: {self._reason}"
 
+    def build_error(self) -> Unusable:
+        """Returns the error for a call that finds no connection."""
+        return Unusable(f"Redis {self.address}: {self.reason}", *(self._causes if self._is_refused else [UNREACHABLE]))
+
     async def connected(self, timeout_s: float) -> bool:
         """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.util.eager`)."""
         with contextlib.suppress(TimeoutError):
@@ -143,12 +148,12 @@ class Connection:
     def call(self, *command: Word) -> asyncio.Future[Reply]:
         """Queues a command for the next write; the future gets Redis' reply or CacheUnavailable."""
         if not self._is_ready:
-            raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
+            raise self.build_error()
         return self._send(*command)
 
     def _send(self, *command: Word) -> asyncio.Future[Reply]:
         if self._driver is None:
-            raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
+            raise self.build_error()
         if len(self._pending) >= PENDING_MAX:
             raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
         loop = self._loop
@@ -254,7 +259,7 @@ class Connection:
             except Exception as error:  # Even a bug, for example in a greeting, must not end the retries.
                 is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
                 reason = in_words(error, self.address) or "timeout while connecting"
-                self.causes = find_causes(error, self.address) if is_refused else set()
+                self._causes = find_causes(error, self.address) if is_refused else set()
                 stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
                 self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
                 if self._loop.time() - began_s >= self._timeout_s / 2:

@@ -19,7 +19,7 @@ from typing import cast
 
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.probe import probe_scripts
-from cqs.cache.redis.replies import UNREACHABLE, ConnectionLost, Refused, Reply, Unusable, in_words
+from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
 from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.subscriber import subscribe
 from cqs.cache.redis.url import SENTINEL_FORM, Address
@@ -199,7 +199,7 @@ async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResul
     await link.start()
     try:
         if not link.is_connected:
-            raise Unusable(f"Redis {address}: {link.reason}", *(link.causes if link.is_refused else [UNREACHABLE]))
+            raise link.build_error()
         info = parse_info(await link.call(b"INFO"))
         check_fit(info)
         info = await deduct_evictable(link.call, info)
