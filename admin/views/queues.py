@@ -100,7 +100,7 @@ def _build_row(context: RequestContext, queue: Queue, summary: ShardSummary | No
         queue=queue,
         counts=summary.counts if summary is not None and residency != Residency.ABSENT else None,
         residency=residency,
-        is_dirty=any(shard_of(shard) in engine.coherence.dirty for shard in shards),
+        is_dirty=any(engine.coherence.is_dirty(shard_of(shard)) for shard in shards),
         trend=find_trend(engine, queue) if residency == Residency.READY else None,
         in_rate=in_rate,
         out_rate=out_rate,

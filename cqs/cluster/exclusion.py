@@ -22,9 +22,12 @@ Older versions never stand by, so beside them it is always this node that does.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
+from cqs.cache.interface import QueueCache
 from cqs.clock import Clock
+from cqs.errors import CacheUnavailable
+from cqs.metrics.timed import wrapped
 from cqs.store.coordination import Node
 from cqs.util.disclosure import Refusal
 
@@ -80,3 +83,21 @@ def _identify_cache(node: Node) -> str:
     tells nothing of any Redis server has its own."""
     has_redis = node.servers or node.configuration or node.run_ids or node.lost
     return node.private_cache or ("" if has_redis else node.incarnation)
+
+
+def fence_private(cache: QueueCache, exclusion: Exclusion) -> QueueCache:
+    """Wraps a private cache so that its calls raise CacheUnavailable while this node may not serve. Returns a shared
+    cache as it is. Shards can always be dropped.
+
+    Calls that were under way when the node was paused then end as on a node that is cut off from Redis. A send or a
+    delete leaves a dirty mark, which warns the node that serves now, and background work finds nothing to do."""
+
+    def fence(name: str, call: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
+        async def fenced(*args: object, **named: object) -> object:
+            if refusal := exclusion.refusal:
+                raise CacheUnavailable(refusal)
+            return await call(*args, **named)
+
+        return call if name == "drop" else fenced
+
+    return wrapped(cache, QueueCache, fence) if exclusion.is_private else cache

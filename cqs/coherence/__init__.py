@@ -8,9 +8,10 @@
     activity, idle             which queues are swept, counted and kept in the cache
     expiry                     apply retention to the store
     clock_guard, deadlines     notice that the clock was set; correct leases and delays when it went back
-    private_cache              keeps a node from its own cache while another one may serve
-    entries, deletion          build cache entries and leases; delete from the store
+    entries, sequence_order    build cache entries and leases; sort a FIFO shard's stored messages
+    intents                    surround writes to the store for the journal
     local_waiters              this node's waiting receives
 
-Each mechanism is a class that owns its state and belongs to one event loop. `build` connects them.
+Each mechanism is a class that owns its state and belongs to one event loop. `shared` has what they all work with.
+`build` connects them, and declares what other packages may use. `loading/` and `recovery/` are private.
 """

@@ -24,16 +24,13 @@ a period after, all queues are swept and counted.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from zlib import crc32
 
 import structlog
 
 from cqs.cache.interface import Residency, ShardSummary
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import ACTIVITY_MARKS
 from cqs.queue import Queue
@@ -47,15 +44,11 @@ RETRY_S = 10.0
 _log = structlog.get_logger("cqs.activity")
 
 
-@dataclass(eq=False, kw_only=True)
-class Activity:
+class Activity(Mechanism):
     """Tracks which queues may hold messages, through marks that all nodes write to the store before they send."""
 
-    clock: Clock
-    cluster: Cluster
-    registry: Registry
-
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._own: dict[int, int] = {}
         """The period of this node's last durable mark of each queue."""
         self._marked: set[int] = set()

@@ -1,17 +1,14 @@
-"""Builds the mechanisms of this package and connects them. Each mechanism depends only on those built before it, apart
-from a few callbacks."""
+"""Builds the mechanisms of this package, connects them, and is their face to the rest of the node. Each mechanism
+depends only on those built before it, apart from a few callbacks."""
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 
 from cqs.audit.intent import IntentLog
-from cqs.cache.interface import QueueCache
-from cqs.cache.long_poll import Waiters
-from cqs.cache.wakeups import Wakeups
-from cqs.clock import Clock, SystemClock
-from cqs.cluster.cluster import Cluster
+from cqs.clock import SystemClock
 from cqs.coherence.activity import Activity
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.clock_guard import ClockGuard
@@ -43,8 +40,6 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.handoff import Handoff
-from cqs.coherence.recovery.lease_copies import LeaseCopies
-from cqs.coherence.recovery.lease_expiry import LeaseExpiry
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
@@ -53,447 +48,179 @@ from cqs.coherence.recovery.row_heads import RowHeads
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
 from cqs.coherence.recovery.without_cache import WithoutCache
-from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
 from cqs.coherence.repeated_sends import RepeatedSends
-from cqs.event_listener import EventListener
-from cqs.ids import Addresses
+from cqs.coherence.settling import Settler
+from cqs.coherence.shared import Shared
+from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Attribute
-from cqs.metrics.node import NodeMetrics
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard
+from cqs.store.coordination import Announcement
 from cqs.store.interface import Store
-from cqs.store.scans import StoreScans
 from cqs.util.loops import Loop
-from cqs.util.tasks import Background
 
 
 class Coherence:
-    """Builds and holds one node's mechanisms that keep the cache consistent with the store."""
+    """Holds one node's mechanisms that keep the cache consistent with the store. Other packages use only its methods
+    and the attributes that are declared here (`tests/unit/test_layers.py`)."""
+
+    # The paths of messages.
+    write_path: WritePath
+    fifo_path: FifoPath
+    read_path: ReadPath
+    pop_path: PopPath
+    lease_path: LeasePath
+    pools: Pools
+    transfer: Transfer
+    dead_letters: DeadLetters
+    router: ShardRouter
+    # The queues, and what the cache and the store have of them.
+    registry_sync: RegistrySync
+    activity: Activity
+    idle: IdleQueues
+    filler: Filler
+    entries: Entries
+    expiry: Expiry
+    damaged: DamagedMessages
+    # What the journal is told.
+    faults: FaultRecorder
+    intents: Intents
 
     def __init__(
         self,
+        shared: Shared,
         *,
-        clock: Clock,
-        rng: random.Random,
-        addresses: Addresses,
-        store: Store,
         raw_store: Store,
-        cache: QueueCache,
-        cluster: Cluster,
-        scans: StoreScans,
-        registry: Registry,
-        waiters: Waiters,
-        wakeups: Wakeups,
-        listener: EventListener,
         intent_log: IntentLog | None,
-        metrics: NodeMetrics,
-        background: Background,
         on_queue_gone: Callable[[], None],
         read_pool_sequence: Callable[[Sequence[Attribute]], int],
-        is_leases_on: bool,
         is_strict: bool,
         is_local: bool,
         is_retry_dedup_on: bool,
         window_size: int,
     ) -> None:
-        self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
-        self.faults = FaultRecorder(clock=clock, cluster=cluster, activity=self.activity, is_leases_on=is_leases_on)
-        self.intents = Intents(intent_log, clock, store, scans, is_local=is_local)
-        missing = MissingMessages(log=intent_log, store=store, background=background)
-        self.dirty = DirtySet()
-        self.fallback_leases = FallbackLeases()
-        self.registry_sync = RegistrySync(
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            registry=registry,
-            waiters=waiters,
-            on_queue_gone=on_queue_gone,
-            on_dropped=lambda shard: self.idle.forget(shard),
-        )
-        self.entries = Entries(clock=clock, store=store, registry=registry)
-        self.windows = Windows(clock=clock, cache=cache, cluster=cluster, size=window_size)
-        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries, windows=self.windows, faults=self.faults)
-        self.idle = IdleQueues(
-            clock=clock, cache=cache, registry=registry, activity=self.activity, epochs=self.epochs, dirty=self.dirty
-        )
-        self.marks = DirtyMarks(
-            clock=clock,
-            waiters=waiters,
-            cache=cache,
-            cluster=cluster,
-            registry=registry,
-            dirty=self.dirty,
-            fallback_leases=self.fallback_leases,
-        )
-        self.clock_guard = ClockGuard(clock, store, None if cluster.election is None else SystemClock())
-        self.clock_guard.on_step = self.faults.note_clock_step
-        self.expiry = Expiry(
-            clock=clock,
-            store=store,
-            cluster=cluster,
-            scans=scans,
-            registry=registry,
-            listener=listener,
-            background=background,
-            marks=self.marks,
-            registry_sync=self.registry_sync,
-            entries=self.entries,
-            guard=self.clock_guard,
+        clock, store, cluster = shared.clock, shared.store, shared.cluster
+        self._cluster = cluster
+        activity = self.activity = Activity(shared)
+        faults = self.faults = FaultRecorder(shared, activity)
+        settler = None if intent_log is None else Settler(intent_log, clock, store, shared.scans, is_local=is_local)
+        intents = self.intents = Intents(shared, intent_log, settler)
+        missing = MissingMessages(shared, intent_log)
+        sync = self.registry_sync = RegistrySync(shared, on_queue_gone, lambda shard: self.idle.forget(shard))
+        entries = self.entries = Entries(shared)
+        windows = self.windows = Windows(shared, window_size)
+        epochs = self.epochs = Epochs(shared, entries, windows, faults)
+        dirty = self.dirty = DirtySet()
+        leases = self.fallback_leases = FallbackLeases(shared, entries, epochs)
+        marks = self.marks = DirtyMarks(shared, dirty, leases)
+        idle = self.idle = IdleQueues(shared, activity, epochs, dirty)
+        guard = self.clock_guard = ClockGuard(clock, store, None if cluster.election is None else SystemClock())
+        guard.on_step = faults.note_clock_step
+        expiry = self.expiry = Expiry(
+            shared,
+            intents,
+            missing,
+            marks,
+            sync,
+            entries,
+            guard,
             is_tag_on=not is_strict,
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
             reload=lambda queue: self.filler.reload(queue),
-            intents=self.intents,
-            missing=missing,
         )
-        self.damaged = DamagedMessages(clock=clock, store=store, registry=registry, expiry=self.expiry, idle=self.idle)
-        loader = Loader(
-            faults=self.faults,
-            store=store,
-            cache=cache,
-            scans=scans,
-            registry=registry,
-            waiters=waiters,
-            activity=self.activity,
-            expiry=self.expiry,
-            windows=self.windows,
-        )
-        self.top_ups = TopUps(
-            clock=clock,
-            addresses=addresses,
-            store=store,
-            cache=cache,
-            registry=registry,
-            background=background,
-            expiry=self.expiry,
-            windows=self.windows,
-            loader=loader,
-        )
-        self.filler: Filler = Filler(
-            faults=self.faults,
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            registry=registry,
-            metrics=metrics,
-            background=background,
-            activity=self.activity,
-            registry_sync=self.registry_sync,
-            epochs=self.epochs,
-            windows=self.windows,
-            scans=scans,
-            loader=loader,
-            top_ups=self.top_ups,
-            idle=self.idle,
-        )
-        self.deadlines = Deadlines(
-            clock=clock,
-            store=store,
-            cluster=cluster,
-            registry=registry,
-            guard=self.clock_guard,
-            idle=self.idle,
-            filler=self.filler,
-            fallback_leases=self.fallback_leases,
-        )
-        self.lease_copies = LeaseCopies(
-            clock=clock,
-            store=store,
-            cache=cache,
-            waiters=waiters,
-            entries=self.entries,
-            epochs=self.epochs,
-            fallback_leases=self.fallback_leases,
-        )
-        self.fallback = Fallback(
-            copies=self.lease_copies,
-            faults=self.faults,
-            clock=clock,
-            rng=rng,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            epochs=self.epochs,
-            marks=self.marks,
-            leases=self.fallback_leases,
-            row_heads=RowHeads(clock=clock, store=store, registry=registry, leases=self.fallback_leases),
-            is_hint_on=not is_strict,
-        )
-        self.repair = Repair(
-            copies=self.lease_copies,
-            clock=clock,
-            cache=cache,
-            cluster=cluster,
-            scans=scans,
-            registry=registry,
-            waiters=waiters,
-            entries=self.entries,
-            epochs=self.epochs,
-            windows=self.windows,
-            dirty=self.dirty,
-            missing=missing,
-        )
-        self.lease_expiry = LeaseExpiry(
-            clock=clock,
-            cache=cache,
-            cluster=cluster,
-            entries=self.entries,
-            copies=self.lease_copies,
-            registry=registry,
-            marks=self.marks,
-            leases=self.fallback_leases,
-            repair=self.repair,
-        )
-        self.handoff = Handoff(
-            clock=clock,
-            cache=cache,
-            cluster=cluster,
-            registry=registry,
-            dirty=self.dirty,
-            marks=self.marks,
-            filler=self.filler,
-            repair=self.repair,
-        )
-        self.sweep = Sweep(
-            clock=clock,
-            rng=rng,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            scans=scans,
-            registry=registry,
-            metrics=metrics,
-            activity=self.activity,
-            entries=self.entries,
-            dirty=self.dirty,
-            expiry=self.expiry,
-            filler=self.filler,
-            repair=self.repair,
-        )
-        self.cross_dc = CrossDatacenter(
-            clock=clock,
-            cache=cache,
-            cluster=cluster,
-            registry=registry,
-            waiters=waiters,
-            entries=self.entries,
-            epochs=self.epochs,
-            windows=self.windows,
-            filler=self.filler,
-        )
-        self.router = ShardRouter(
-            clock=clock,
-            cache=cache,
-            waiters=waiters,
-            registry_sync=self.registry_sync,
-            dirty=self.dirty,
-            marks=self.marks,
-            idle=self.idle,
-        )
-        self.updates = CacheUpdates(
-            cache=cache,
-            waiters=waiters,
-            epochs=self.epochs,
-            marks=self.marks,
-            filler=self.filler,
-            fallback_leases=self.fallback_leases,
-            idle=self.idle,
-            missing=missing,
-        )
-        self.repeats = RepeatedSends(
-            cluster=cluster,
-            clock=clock,
-            store=store,
-            cache=cache,
-            listener=listener,
-            intents=self.intents,
-            registry_sync=self.registry_sync,
-            updates=self.updates,
-            is_on=is_retry_dedup_on and not cluster.is_standalone,
-        )
-        self.replaced_copies = ReplacedCopies(
-            clock=clock, store=store, cache=cache, registry=registry, repeats=self.repeats
-        )
-        self.releases = Releases(
-            store=store,
-            cache=cache,
-            waiters=waiters,
-            listener=listener,
-            fallback_leases=self.fallback_leases,
-            is_leases_on=is_leases_on,
-        )
-        self.originals = Originals(
-            store=raw_store,  # A message that is stored again must keep its bytes, encrypted or not.
-            cache=cache,
-            cluster=cluster,
-            scans=scans,
-            activity=self.activity,
-            registry_sync=self.registry_sync,
-            entries=self.entries,
-            epochs=self.epochs,
-            marks=self.marks,
-            updates=self.updates,
-        )
-        self.lost_leases = LostLeases(
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            waiters=waiters,
-            listener=listener,
-            filler=self.filler,
-            background=background,
-            releases=self.releases,
-        )
-        self.suspect = SuspectCache(
-            copies=self.lease_copies,
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            registry_sync=self.registry_sync,
-            marks=self.marks,
-            fallback_leases=self.fallback_leases,
-            updates=self.updates,
-            releases=self.releases,
-            lost_leases=self.lost_leases,
-        )
-        self.without_cache = WithoutCache(
-            repeats=self.repeats,
-            cluster=cluster,
-            registry_sync=self.registry_sync,
-            marks=self.marks,
-            filler=self.filler,
-            fallback=self.fallback,
-        )
+        self.damaged = DamagedMessages(shared, expiry, idle)
+
+        loader = Loader(shared, activity, expiry, windows, faults)
+        top_ups = self.top_ups = TopUps(shared, expiry, windows, loader)
+        filler = self.filler = Filler(shared, activity, sync, epochs, windows, loader, top_ups, idle, faults)
+        deadlines = self.deadlines = Deadlines(shared, guard, idle, filler, leases)
+        cross_dc = self.cross_dc = CrossDatacenter(shared, entries, epochs, windows, filler)
+        updates = self.updates = CacheUpdates(shared, epochs, marks, filler, leases, idle, missing)
+        is_dedup_on = is_retry_dedup_on and not cluster.is_standalone
+        repeats = self.repeats = RepeatedSends(shared, intents, sync, updates, is_dedup_on)
+        releases = Releases(shared, leases)
+
+        row_heads = RowHeads(shared, leases)
+        fallback = self.fallback = Fallback(shared, epochs, marks, leases, row_heads, faults, is_hint_on=not is_strict)
+        repair = self.repair = Repair(shared, entries, missing, epochs, windows, dirty, marks, leases)
+        self.handoff = Handoff(shared, dirty, marks, filler, repair)
+        self.sweep = Sweep(shared, activity, entries, dirty, expiry, filler, repair)
+        self.replaced_copies = ReplacedCopies(shared, repeats)
+        # A message that is stored again must keep its bytes, encrypted or not.
+        originals = Originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
+        lost = LostLeases(shared, filler, releases)
+        suspect = self.suspect = SuspectCache(shared, sync, marks, leases, updates, releases, lost)
+        uncached = WithoutCache(shared, sync, marks, filler, fallback, repeats)
+
+        self.router = ShardRouter(shared, sync, dirty, marks, idle)
         self.write_path = WritePath(
-            repeats=self.repeats,
-            clock=clock,
-            store=store,
-            cluster=cluster,
-            listener=listener,
-            addresses=addresses,
-            activity=self.activity,
-            registry_sync=self.registry_sync,
-            entries=self.entries,
-            epochs=self.epochs,
-            dirty=self.dirty,
-            marks=self.marks,
-            idle=self.idle,
-            updates=self.updates,
-            intents=self.intents,
+            shared, intents, activity, sync, entries, epochs, dirty, marks, idle, updates, repeats
         )
-        self.fifo_path = FifoPath(
-            clock=clock,
-            store=store,
-            cluster=cluster,
-            scans=scans,
-            listener=listener,
-            entries=self.entries,
-            epochs=self.epochs,
-            dirty=self.dirty,
-            marks=self.marks,
-            cross_dc=self.cross_dc,
-            write_path=self.write_path,
-            originals=self.originals,
-        )
-        self.lease_path = LeasePath(
-            intents=self.intents,
-            faults=self.faults,
-            clock=clock,
-            store=store,
-            cache=cache,
-            registry_sync=self.registry_sync,
-            epochs=self.epochs,
-            marks=self.marks,
-            fallback=self.fallback,
-            fallback_leases=self.fallback_leases,
-            deadlines=self.deadlines,
-            updates=self.updates,
-        )
+        self.fifo_path = FifoPath(shared, entries, epochs, dirty, marks, cross_dc, self.write_path, originals)
+        self.lease_path = LeasePath(shared, sync, epochs, marks, fallback, leases, deadlines, updates, faults, intents)
         self.read_path = ReadPath(
-            repeats=self.repeats,
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            waiters=waiters,
-            listener=listener,
-            dirty=self.dirty,
-            marks=self.marks,
-            filler=self.filler,
-            idle=self.idle,
-            deadlines=self.deadlines,
-            wakeups=wakeups,
-            metrics=metrics,
-            expiry=self.expiry,
-            top_ups=self.top_ups,
-            updates=self.updates,
-            releases=self.releases,
-            lost_leases=self.lost_leases,
-            suspect=self.suspect,
-            without_cache=self.without_cache,
-            is_leases_on=is_leases_on,
+            shared, marks, filler, idle, deadlines, expiry, top_ups, updates, repeats, releases, lost, suspect, uncached
         )
-        self.pop_path = PopPath(
-            clock=clock,
-            store=store,
-            cache=cache,
-            cluster=cluster,
-            listener=listener,
-            read_path=self.read_path,
-            suspect=self.suspect,
-            releases=self.releases,
-            updates=self.updates,
-            intents=self.intents,
-        )
-        self.pools = Pools(
-            clock=clock,
-            store=store,
-            cache=cache,
-            waiters=waiters,
-            listener=listener,
-            filler=self.filler,
-            fallback=self.fallback,
-            fallback_leases=self.fallback_leases,
-            write_path=self.write_path,
-            originals=self.originals,
-            idle=self.idle,
-        )
+        self.pop_path = PopPath(shared, intents, self.read_path, suspect, releases, updates)
+        self.pools = Pools(shared, filler, fallback, leases, self.write_path, originals, idle)
         self.transfer = Transfer(
-            clock=clock,
-            store=store,
-            cache=cache,
-            waiters=waiters,
-            listener=listener,
-            activity=self.activity,
-            registry_sync=self.registry_sync,
-            entries=self.entries,
-            epochs=self.epochs,
-            expiry=self.expiry,
-            filler=self.filler,
-            updates=self.updates,
-            idle=self.idle,
-            intents=self.intents,
-            missing=missing,
+            shared, intents, missing, activity, sync, entries, epochs, expiry, filler, updates, idle
         )
-        self.dead_letters: DeadLetters = DeadLetters(
-            clock=clock,
-            addresses=addresses,
-            store=store,
-            entries=self.entries,
-            expiry=self.expiry,
-            transfer=self.transfer,
-            read_pool_sequence=read_pool_sequence,
-        )
+        self.dead_letters = DeadLetters(shared, entries, expiry, self.transfer, read_pool_sequence)
 
     def build_loops(self) -> list[Loop]:
         """Returns the background work that every engine runs."""
-        parts = self.activity, self.repair, self.lease_expiry, self.expiry, self.damaged
-        loops = [part.build_loop() for part in parts]
-        if self.sweep.cluster.is_standalone:
+        parts = self.activity, self.repair, self.expiry, self.damaged
+        loops = [*(part.build_loop() for part in parts), self.repair.build_lease_loop()]
+        if self._cluster.is_standalone:
             return [*loops, self.idle.build_loop(), self.deadlines.build_loop()]
         searches = [self.replaced_copies.build_loop()] if self.repeats.is_on else []
         return [self.marks.build_loop(), *loops, *self.sweep.build_loops(), *searches]
+
+    async def start_standalone(self) -> None:
+        """Fills the cache of a node without peers, and corrects its deadlines. Raises StoreUnavailable,
+        OutcomeUnknown."""
+        await self.clock_guard.start()
+        is_waiting = self._cluster.election is None
+        await self.filler.refill_all(is_waiting=is_waiting, last_run_ms=self.clock_guard.last_run_ms)
+        with suppress(StoreUnavailable, OutcomeUnknown):  # A full disk keeps no server from starting.
+            await self.deadlines.check()
+
+    def record_cold_start(self, queues: Sequence[Queue]) -> None:
+        """Has all these queues swept soon, since nobody knows which hold messages."""
+        self.sweep.unseen = queues
+
+    def record_heartbeat(self, began_s: float) -> None:
+        self.marks.heartbeat_s = began_s
+        self.registry_sync.record_heartbeat(began_s)
+
+    async def send_handoffs(self) -> None:
+        """Asks other nodes for the repairs that this one can't make. Like the next three, it raises StoreUnavailable,
+        OutcomeUnknown."""
+        await self.handoff.send()
+
+    async def apply_announcements(self, inbox: Sequence[Announcement], began_ms: int) -> None:
+        """Brings the caches up to date with what other nodes and data centres have announced."""
+        await self.handoff.apply(inbox)
+        await self.cross_dc.step(inbox, began_ms)
+
+    async def update_marks(self) -> None:
+        """Brings this node's dirty marks up to date, and cleans up after dead nodes."""
+        await self.marks.step()
+
+    async def stop(self) -> None:
+        """Repairs what the caches did not confirm, as far as they respond, and removes the marks that it can."""
+        await self.repair.step()
+        await self.marks.remove_unneeded(is_stopping=True)
+
+    def is_dirty(self, shard: Shard) -> bool:
+        """Returns whether the shard's cache has missed a change by this node."""
+        return shard in self.dirty
+
+    def count_dirty(self) -> int:
+        return len(self.dirty)
+
+    def count_marked(self) -> int:
+        return self.marks.count_shards()

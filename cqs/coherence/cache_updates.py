@@ -6,25 +6,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import Entry, QueueCache, Received, Residency, State
-from cqs.cache.long_poll import Waiters
+from cqs.cache.interface import Entry, Received, Residency, State
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 
 
-@dataclass(eq=False, kw_only=True)
-class CacheUpdates:
+@dataclass(eq=False)
+class CacheUpdates(Mechanism):
     """Applies stored sends and deletes to the cache, and wakes the receives that wait for them."""
 
-    cache: QueueCache
-    waiters: Waiters
     epochs: Epochs
     marks: DirtyMarks
     filler: Filler

@@ -17,13 +17,11 @@ from dataclasses import dataclass
 import structlog
 
 from cqs import ids
-from cqs.clock import Clock
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.queue import Queue, QueueName
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 from cqs.util.failures import isolate
 from cqs.util.loops import Loop
 from cqs.util.plural import counted
@@ -33,17 +31,15 @@ CHECKED_AT_ONCE = 500
 _log = structlog.get_logger("cqs.damage")
 
 
-@dataclass(eq=False, kw_only=True)
-class DamagedMessages:
+@dataclass(eq=False)
+class DamagedMessages(Mechanism):
     """Reports the unreadable messages that this node has met, and has them deleted when they expire."""
 
-    clock: Clock
-    store: Store
-    registry: Registry
     expiry: Expiry
     idle: IdleQueues
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._logged: set[int] = set()
 
     def count(self) -> Counter[QueueName]:

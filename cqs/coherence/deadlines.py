@@ -21,16 +21,14 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cqs import limits
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.clock_guard import ClockGuard
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Lease, Store, Stored
+from cqs.store.interface import Lease, Stored
 from cqs.util.failures import isolate, report_progress
 from cqs.util.loops import Loop
 
@@ -40,15 +38,11 @@ SETTLE_S = 0.1
 """By then, receives that were under way have handed their leases to the store."""
 
 
-@dataclass(eq=False, kw_only=True)
-class Deadlines:
+@dataclass(eq=False)
+class Deadlines(Mechanism):
     """Moves leases and delays back after the clock was set back, so that they do not end late. Coroutines raise
     StoreUnavailable, OutcomeUnknown; the next call goes on where this one failed."""
 
-    clock: Clock
-    store: Store
-    cluster: Cluster
-    registry: Registry
     guard: ClockGuard
     idle: IdleQueues
     filler: Filler
@@ -58,6 +52,7 @@ class Deadlines:
     corrected by the stored time, so that must be as new as they are."""
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._correcting = asyncio.Lock()
         self._starts: dict[int, int] = {}
         """By storage id: the address below which the current step has been corrected."""

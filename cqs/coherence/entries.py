@@ -16,27 +16,20 @@ them. Without it, a message in flight would become ready:
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Received, State
 from cqs.cache.sends import SentEntry
-from cqs.clock import Clock
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.interface import READ_AT_ONCE, Lease, Store, Stored
+from cqs.store.interface import READ_AT_ONCE, Lease, Stored
 
 
-@dataclass(eq=False, kw_only=True)
-class Entries:
+class Entries(Mechanism):
     """Builds the cache's entries for new or stored messages. It goes by a queue's newest settings, which may have
     changed while a message was being stored."""
-
-    clock: Clock
-    store: Store
-    registry: Registry
 
     def build_new(self, queue: Queue, messages: Sequence[Message], *, is_send: bool = False) -> list[Entry]:
         """Builds the entries of messages that were stored a moment ago and have not been received yet. With `is_send`,

@@ -27,29 +27,23 @@ import structlog
 
 from cqs import ids
 from cqs.audit.intent import Intent
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.clock_guard import HOLD_MS, ClockGuard
-from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
 from cqs.coherence.intents import Intents
 from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.dead_letter_reason import Failure
 from cqs.errors import CqsError
-from cqs.event_listener import EventListener
 from cqs.events import Write
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged
-from cqs.store.interface import Store, Stored
-from cqs.store.scans import StoreScans
+from cqs.store.interface import Stored
 from cqs.util.failures import Work, isolate
 from cqs.util.loops import Loop
-from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
 PENDING_MAX = 100_000
@@ -71,20 +65,13 @@ class _Hold(NamedTuple):
     lacks_target: bool
 
 
-@dataclass(eq=False, kw_only=True)
-class Expiry:
+@dataclass(eq=False)
+class Expiry(Mechanism):
     """Deletes or dead-letters the messages whose retention has ended. Works in the background, one batch at a time, so
     that a million messages expiring at once delay no send."""
 
-    clock: Clock
-    store: Store
-    cluster: Cluster
-    scans: StoreScans
-    registry: Registry
-    listener: EventListener
     intents: Intents
     missing: MissingMessages
-    background: Background
     marks: DirtyMarks
     registry_sync: RegistrySync
     entries: Entries
@@ -96,6 +83,7 @@ class Expiry:
     """Brings stored messages that a shard lacks back into the cache."""
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.pending: dict[int, tuple[Queue, dict[int, None]]] = {}
         """The addresses to remove, by storage id, in order. In memory only: a fill or sweep finds what is lost."""
         self._failed_ms: int | None = None
@@ -284,9 +272,7 @@ class Expiry:
         message that a damaged database can't delete is left, since it would hold up all that expire after it."""
         opened: Sequence[Intent] = ()
         try:
-            opened = await delete_from_store(
-                self.store, self.listener, self.intents, Write.EXPIRE, [(queue, addresses)]
-            )
+            opened = await self.intents.delete(Write.EXPIRE, [(queue, addresses)])
         except Damaged:
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]

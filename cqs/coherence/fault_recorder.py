@@ -16,9 +16,8 @@ from msgspec.structs import replace
 
 from cqs.audit import faults
 from cqs.audit.faults import Fault
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
+from cqs.coherence.shared import Mechanism
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard, shard_of
@@ -34,17 +33,15 @@ MOVE_MS = 60_000
 _CACHED_MAX = 10_000
 
 
-@dataclass(eq=False, kw_only=True)
-class FaultRecorder:
+@dataclass(eq=False)
+class FaultRecorder(Mechanism):
     """Records outages, lost caches and restarts in the journal, so that the audit can explain their effects. Does
     nothing before `attach`, and never raises."""
 
-    clock: Clock
-    cluster: Cluster
     activity: Activity
-    is_leases_on: bool
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._tell: Callable[[Sequence[Fault]], None] | None = None
         self._node = ""
         self._pending: list[Fault] = []
@@ -161,5 +158,5 @@ class FaultRecorder:
             from_ms=min(from_ms, now_ms),
             until_ms=now_ms,
             shards=() if shard is None else (shard.storage_id >> GENERATION_BITS,),
-            is_leases_on=self.is_leases_on,
+            is_leases_on=self.shared.is_leases_on,
         )

@@ -27,11 +27,10 @@ from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
 from cqs.cache.interface import RESERVATION_MS, SURVEYED_MAX, Counts, QueueCache, Residency, ShardState, ShardSummary
-from cqs.clock import Clock
 from cqs.coherence.activity import Activity
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -45,19 +44,17 @@ DROPPED_AT_ONCE = 500
 _EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
 
-@dataclass(eq=False, kw_only=True)
-class IdleQueues:
+@dataclass(eq=False)
+class IdleQueues(Mechanism):
     """Drops the shards of empty, unused queues from the cache, and recreates them before a write. No queue is idle
     before `begin`."""
 
-    clock: Clock
-    cache: QueueCache
-    registry: Registry
     activity: Activity
     epochs: Epochs
     dirty: DirtySet
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.written: set[Shard] = set()
         """Active shards that were written to since the last `evict`. Before a write to any other, call `activate`."""
         self._active: set[Shard] | None = None

@@ -21,28 +21,26 @@ import structlog
 
 from cqs.audit.intent import IntentLog
 from cqs.coherence.settling import find_generation
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
-from cqs.store.interface import Store
 from cqs.util.failures import Work
-from cqs.util.tasks import Background
 
 BATCHES_MAX = 1_000
 _log = structlog.get_logger("cqs.journal")
 _WORK = Work("missing messages", "The journal does not record which messages are gone from the store.")
 
 
-@dataclass(eq=False, kw_only=True)
-class MissingMessages:
+@dataclass(eq=False)
+class MissingMessages(Mechanism):
     """Confirms and records missing messages; without a journal it reads nothing. What exceeds BATCHES_MAX, or can't be
     confirmed in an outage, is left to the census."""
 
     log: IntentLog | None
-    store: Store
-    background: Background
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._batches: deque[tuple[Queue, Sequence[int]]] = deque(maxlen=BATCHES_MAX)
 
     def report(self, queue: Queue, addresses: Sequence[int]) -> None:

@@ -42,17 +42,13 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from cqs.cache.interface import QueueCache
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import HEARTBEAT_MS, LEASE_S
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
-from cqs.store.interface import Store, Unreadable
+from cqs.store.interface import Unreadable
 from cqs.util.aio import run_concurrently
 from cqs.util.token_bucket import TokenBuckets
 
@@ -69,21 +65,16 @@ _ANY_VERSION = 1 << 62
 _log = structlog.get_logger("cqs.registry")
 
 
-@dataclass(eq=False, kw_only=True)
-class RegistrySync:
+@dataclass(eq=False)
+class RegistrySync(Mechanism):
     """Announces this node's changes of queues, and applies those of other nodes to the registry. Methods that read
     raise StoreUnavailable; those that announce never raise, unless they say so."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    registry: Registry
-    waiters: Waiters
     on_queue_gone: Callable[[], None]
     on_dropped: Callable[[Shard], None]
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._lookups = TokenBuckets(LOOKUPS_A_SECOND, LOOKUPS_BURST)
         self._synced_s = float("-inf")
         """When the last read of announcements began that has been applied, by the monotonic clock."""

@@ -6,28 +6,20 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import QueueCache, Received
-from cqs.cache.long_poll import Waiters
+from cqs.cache.interface import Received
 from cqs.coherence.entries import to_released_lease
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
-from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 
 
-@dataclass(eq=False, kw_only=True)
-class Releases:
+@dataclass(eq=False)
+class Releases(Mechanism):
     """Makes messages ready again that a receive has taken and does not deliver."""
 
-    store: Store
-    cache: QueueCache
-    waiters: Waiters
-    listener: EventListener
     fallback_leases: FallbackLeases
-    is_leases_on: bool
-    """Whether the leases of standard queues are stored, too."""
 
     async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
         """Makes the messages ready again in their old position, without counting the receive. With an attempt id
@@ -44,7 +36,7 @@ class Releases:
             return
         await self.give_back(queue, taken)
         self.fallback_leases.discard(shard_of(queue), [one.address for one in taken])
-        if queue.settings.is_fifo or self.is_leases_on:
+        if queue.settings.is_fifo or self.shared.is_leases_on:
             self.store.lease_soon(queue, [to_released_lease(one) for one in taken])
 
     async def give_back(self, queue: Queue, taken: Sequence[Received]) -> None:

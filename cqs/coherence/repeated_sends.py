@@ -27,16 +27,13 @@ from itertools import combinations
 
 from cqs import ids
 from cqs.cache import sends
-from cqs.cache.interface import QueueCache, Received
+from cqs.cache.interface import Received
 from cqs.cache.sends import Copy, Stage
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.intents import Intents
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
-from cqs.event_listener import EventListener
 from cqs.events import Write
 from cqs.features import RECENT_SENDS
 from cqs.invocation import WINDOW_MS, limit_window_ms
@@ -44,7 +41,6 @@ from cqs.message import Message
 from cqs.pool import unpack_digest
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 
 LOOKS_MAX, PAUSE_S = 20, 0.05
 """How often a receive looks whether the sender of a repeat has decided, and the pause in between."""
@@ -53,22 +49,18 @@ DECIDED_MS = 10_000
 SHARDS_MAX = 10_000
 
 
-@dataclass(eq=False, kw_only=True)
-class RepeatedSends:
+@dataclass(eq=False)
+class RepeatedSends(Mechanism):
     """Finds the stored copy for a repeated send, and discards second copies. An unreachable cache knows no send, so
     every copy then stays."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    listener: EventListener
     intents: Intents
     registry_sync: RegistrySync
     updates: CacheUpdates
     is_on: bool
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.unmatched: dict[int, int] = {}
         """The storage ids of shards that may hold a replaced copy, each with the time of its first such repeat."""
         self.withdrawn: dict[int, Copy] = {}
@@ -157,7 +149,7 @@ class RepeatedSends:
         if addresses := list(kept_for):
             with suppress(StoreUnavailable, OutcomeUnknown):
                 parts = [(queue, addresses)]
-                opened = await delete_from_store(self.store, self.listener, self.intents, Write.DELETE, parts)
+                opened = await self.intents.delete(Write.DELETE, parts)
                 self.listener.discarded(queue, list(kept_for.items()))
                 self.intents.end(opened)
                 await self.updates.remove(queue, addresses)

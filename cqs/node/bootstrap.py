@@ -22,7 +22,7 @@ import structlog
 
 from cqs.cache.interface import SURVEYED_MAX
 from cqs.cluster.membership import HEARTBEAT_MS, NODE_TTL_MS
-from cqs.errors import CacheUnavailable, CannotStart, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CacheUnavailable, CannotStart, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
@@ -40,12 +40,7 @@ async def start(engine: Engine) -> None:
     for queue in await _read_queues(engine):
         engine.registry.put(queue)
     if engine.cluster.is_standalone:
-        await engine.coherence.clock_guard.start()
-        await engine.coherence.filler.refill_all(
-            is_waiting=engine.cluster.election is None, last_run_ms=engine.coherence.clock_guard.last_run_ms
-        )
-        with suppress(StoreUnavailable, OutcomeUnknown):  # A full disk keeps no server from starting.
-            await engine.coherence.deadlines.check()
+        await engine.coherence.start_standalone()
     else:
         await _join(engine)
 
@@ -130,7 +125,7 @@ async def _drop_shards(engine: Engine) -> None:
             await engine.cluster.bootstrap.renew()
     if problems:
         _log.warning("cache_unreachable_at_start", reason=min(problems), served="from the store until it is reached")
-    engine.coherence.sweep.unseen = queues
+    engine.coherence.record_cold_start(queues)
 
 
 async def _note_backlogs(engine: Engine, queues: Sequence[Queue]) -> None:

@@ -78,8 +78,7 @@ async def beat(engine: Engine) -> None:
                 engine.waiters.wake_all(uid)
     if cluster.membership.exclusion.standby and not await bootstrap.try_join(engine):
         return
-    engine.coherence.marks.heartbeat_s = began_s
-    engine.coherence.registry_sync.record_heartbeat(began_s)
+    engine.coherence.record_heartbeat(began_s)
     if cluster.failover is not None:
         await cluster.failover.step(cluster.membership.me, cluster.membership.nodes)
 
@@ -91,9 +90,9 @@ async def work(engine: Engine) -> None:
     await cluster.announcements.flush()
     if cluster.membership.exclusion.refusal:
         return
-    await coherence.handoff.send()
+    await coherence.send_handoffs()
     await _apply_announcements(engine)
-    await coherence.marks.step()
+    await coherence.update_marks()
     was_leader = cluster.leadership.is_held
     if not cluster.membership.is_another_better_connected():  # A leader's work needs the caches.
         await cluster.leadership.renew()
@@ -110,8 +109,7 @@ async def leave(engine: Engine) -> None:
     the leases of the last moment. Raises StoreUnavailable, OutcomeUnknown."""
     try:
         if not engine.cluster.is_standalone:
-            await engine.coherence.repair.step()
-            await engine.coherence.marks.remove_unneeded(is_stopping=True)
+            await engine.coherence.stop()
     finally:
         await engine.cluster.leave()
 
@@ -127,6 +125,5 @@ async def _apply_announcements(engine: Engine) -> None:
         await move_tasks.load_all(engine)
     await coherence.registry_sync.apply(announcements.inbox, began_s)
     await move_tasks.apply(engine, announcements.inbox)
-    await coherence.handoff.apply(announcements.inbox)
-    await coherence.cross_dc.step(announcements.inbox, began_ms)
+    await coherence.apply_announcements(announcements.inbox, began_ms)
     announcements.clear_inbox()

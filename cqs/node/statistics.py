@@ -253,7 +253,7 @@ async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[
             lost.append(shard)
         elif summary is not None:
             if summary.state.epoch:
-                coherence.epochs.record(shard_of(shard), summary.state.epoch)
+                coherence.filler.record_epoch(shard_of(shard), summary.state.epoch)
             coherence.activity.record(shard, summary)
     coherence.filler.start_lost(lost)
     summaries = {
@@ -303,8 +303,8 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
         d.QUEUES: len(engine.registry),
         d.MOVE_TASKS: len(engine.moves.active()),
         d.WAITERS: len(engine.waiters),
-        d.DIRTY: len(engine.coherence.dirty),
-        d.MARKED: engine.coherence.marks.count_shards(),
+        d.DIRTY: engine.coherence.count_dirty(),
+        d.MARKED: engine.coherence.count_marked(),
         d.HIT_RATIO: metrics.hit_ratio(now_ms // 1_000),
         d.QUEUE_SERIES: len(metrics.queues),
         d.NODES: len(engine.cluster.membership.nodes),

@@ -22,7 +22,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from cqs.cache.interface import Counts, Entry, Residency, ShardSummary, State
-from cqs.coherence.loading.fill import LOAD_S_MAX, POLL_S
+from cqs.coherence.shared import LOAD_POLL_S, LOAD_S_MAX
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -51,7 +51,7 @@ async def count(engine: Engine, queue: Queue) -> Counts:
     ):
         engine.cluster.membership.check_serving()
         await fill(engine, [queue])
-        await engine.clock.sleep(POLL_S)
+        await engine.clock.sleep(LOAD_POLL_S)
         snapshots = await _take_snapshots(engine, shards)
     pairs = zip(shards, snapshots, strict=True)
     return add_counts(

@@ -17,10 +17,11 @@ from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.changes.log import ChangeLog
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster, build_standalone
+from cqs.cluster.exclusion import fence_private
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
-from cqs.coherence.private_cache import fence_private
 from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Shared
 from cqs.event_listener import ConsumerListener, EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
@@ -123,24 +124,27 @@ class Engine:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "cache", fence_private(self.cache, self.cluster.membership.exclusion))
-        coherence = Coherence(
+        shared = Shared(
             clock=self.clock,
             rng=self.rng,
             addresses=self.addresses,
             store=self.store,
-            raw_store=self.raw_store or self.store,
+            scans=self.scans,
             cache=self.cache,
             cluster=self.cluster,
-            scans=self.scans,
             registry=self.registry,
             waiters=self.waiters,
             wakeups=self.wakeups,
             listener=self.listener,
-            intent_log=self.intent_log,
             metrics=self.metrics,
             background=self.background,
-            on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             is_leases_on=self.tuning.is_leases_on,
+        )
+        coherence = Coherence(
+            shared,
+            raw_store=self.raw_store or self.store,
+            intent_log=self.intent_log,
+            on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             read_pool_sequence=read_sequence,
             is_strict=self.tuning.is_strict,
             is_local=self.tuning.is_local,

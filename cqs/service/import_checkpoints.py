@@ -21,9 +21,7 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs import ids
-from cqs.coherence.deletion import delete_from_store
 from cqs.errors import OutcomeUnknown
-from cqs.events import Write
 from cqs.queue import Queue
 from cqs.service import import_messages
 from cqs.service.engine import Engine
@@ -78,7 +76,4 @@ async def _undo(engine: Engine, shard: Queue, addresses: Sequence[int]) -> None:
     if stored:
         await write_path.delete(shard, sorted(stored))
     if others := [one for one in addresses if one not in stored]:
-        engine.listener.doubtful(shard, others)
-        intents = engine.coherence.intents
-        intents.doubt(await delete_from_store(engine.store, engine.listener, intents, Write.DELETE, [(shard, others)]))
-        await engine.coherence.updates.remove(shard, others)
+        await write_path.delete_unreported(shard, others)

@@ -22,7 +22,7 @@ import msgspec
 from cqs import limits
 from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.paths import pop_path
-from cqs.coherence.recovery.without_cache import FromStore
+from cqs.coherence.paths.read_path import FromStore
 from cqs.errors import UnsupportedOperation
 from cqs.invocation import Invocation
 from cqs.message import Message

@@ -157,7 +157,7 @@ async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], 
     if received and received[0].is_pop:
         engine.listener.given_back(shard, received)
     else:
-        await engine.coherence.releases.release(shard, received, attempt_id)
+        await engine.coherence.read_path.release(shard, received, attempt_id)
 
 
 def drop_contents(deliveries: list[Delivery]) -> None:

@@ -142,7 +142,7 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
         engine.waiters.ready_shards.add(queue)
         engine.waiters.wake(queue.uid, freed, queue.shard)
     if revealed.is_check_due:
-        engine.coherence.top_ups.start(queue)
+        engine.coherence.filler.start_top_up(queue)
     if revealed.visible:
         engine.listener.revealed(queue, revealed.visible)
     engine.coherence.expiry.schedule(queue, revealed.expired)

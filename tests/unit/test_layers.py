@@ -8,6 +8,7 @@ from graphlib import TopologicalSorter
 
 import pytest
 
+from cqs.coherence.build import Coherence
 from tests.unit.sources import sources
 
 _WIRE_NAMES = {"QueueUrl", "QueueUrls", "AmazonSQS", "X-Amz-Target", "x-amz-target", "x-amzn-query-error", "queue_url"}
@@ -139,13 +140,26 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
     }
     paths = {
         "send": {"write_path", "fifo_path"},
-        "receive": {"read_path", "releases"},
+        "receive": {"read_path"},
         "poll": {"read_path", "pop_path"},
         "delete": {"write_path", "lease_path"},
         "visibility": {"lease_path"},
     }
     assert of_coherence - {"router"} == paths[operation]
     assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard_of)s?\b", source.text)
+
+
+def test_other_packages_use_the_face_of_coherence_and_nothing_else():
+    face = {name for name in (*Coherence.__annotations__, *vars(Coherence)) if not name.startswith("_")}
+    used = {
+        node.attr
+        for source in OURS
+        if not source.module.startswith("cqs.coherence")
+        for node in source.nodes
+        if isinstance(node, ast.Attribute) and _word(node.value) == "coherence"
+    }
+
+    assert used == face
 
 
 def test_the_core_takes_all_time_and_sleep_from_the_clock():

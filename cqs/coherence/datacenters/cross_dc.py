@@ -21,16 +21,12 @@ import contextlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cqs.cache.interface import QueueCache
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.homes import TAKEN, Homes
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.windows import Windows
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -43,22 +39,18 @@ BATCH = 500
 REPLICATION_MS = 60_000
 
 
-@dataclass(eq=False, kw_only=True)
-class CrossDatacenter:
+@dataclass(eq=False)
+class CrossDatacenter(Mechanism):
     """Follows the moves of homes, and gets messages that were sent elsewhere into their home's cache. Does nothing
     where the store has one data centre."""
 
-    clock: Clock
-    cache: QueueCache
-    cluster: Cluster
-    registry: Registry
-    waiters: Waiters
     entries: Entries
     epochs: Epochs
     windows: Windows
     filler: Filler
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.awaited: dict[Shard, dict[int, int]] = {}
         """Messages sent elsewhere that have not replicated here yet, and until when (ms) to wait for them."""
 

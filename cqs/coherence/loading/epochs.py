@@ -28,11 +28,11 @@ from dataclasses import dataclass
 
 import msgspec
 
-from cqs.cache.interface import TOMBSTONE_MS, Entry, QueueCache, Residency
-from cqs.clock import Clock
+from cqs.cache.interface import TOMBSTONE_MS, Entry, Residency
 from cqs.coherence.entries import Entries
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.windows import Windows
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -52,17 +52,16 @@ class ObservedEpoch(msgspec.Struct, frozen=True, gc=False):
     at_s: float
 
 
-@dataclass(eq=False, kw_only=True)
-class Epochs:
+@dataclass(eq=False)
+class Epochs(Mechanism):
     """Remembers each shard's last epoch, and fences puts with it so that no deleted message returns after a refill."""
 
-    clock: Clock
-    cache: QueueCache
     entries: Entries
     windows: Windows
     faults: FaultRecorder
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._by_shard: dict[Shard, int] = {}
 
     def __contains__(self, shard: Shard) -> bool:

@@ -29,11 +29,9 @@ from time import perf_counter_ns
 import msgspec
 import structlog
 
-from cqs.cache.interface import QueueCache, Residency, Taken, TakeRequest
+from cqs.cache.interface import Residency, Taken, TakeRequest
 from cqs.cache.memory.pointers import WINDOW_MS
 from cqs.cache.overflow import Notes, Overflow
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
 from cqs.coherence.fault_recorder import FaultRecorder
@@ -42,41 +40,27 @@ from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.loader import Load, Loader
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.loading.windows import UNLIMITED, Windows
-from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import LOAD_POLL_S, Mechanism
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
-from cqs.metrics.node import NodeMetrics
 from cqs.pool import Pool
 from cqs.queue import Queue
-from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
-from cqs.store.scans import StoreScans
+from cqs.sharding.shard import Shard, shard_of
 from cqs.util.failures import Work, report_failure, report_success
-from cqs.util.tasks import Background
 
 HEAD = 2_000
 """So many ready messages are loaded before a shard serves."""
 REFILL_S_MAX = 4.0
 """How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
 FAILURES_MAX = 3
-LOAD_S_MAX, POLL_S = 20.0, 0.01
-"""How long a call on a pair waits for a backlog to be loaded, and how often it looks."""
 _log = structlog.get_logger("cqs.fill")
 _WORK = Work("fill", "Some queues are not loaded into the cache, and may deliver nothing.")
 
 
-@dataclass(eq=False, kw_only=True)
-class Filler:
+@dataclass(eq=False)
+class Filler(Mechanism):
     """Loads absent shards from the store into the cache: at their first use, at a start, and after a loss."""
 
-    clock: Clock
-    store: Store
-    scans: StoreScans
-    cache: QueueCache
-    cluster: Cluster
-    registry: Registry
-    metrics: NodeMetrics
-    background: Background
     activity: Activity
     registry_sync: RegistrySync
     epochs: Epochs
@@ -93,6 +77,14 @@ class Filler:
         Only a few fills run at a time: after a Redis server has lost hundreds of shards, parallel fills would be too
         slow to renew their holds, and all would start over repeatedly."""
         self.background.start_in_turn(_WORK, _name_task(queue), lambda: self.fill(queue))
+
+    def start_top_up(self, queue: Queue) -> None:
+        """Loads more of a shard whose window is running low, in the background."""
+        self.top_ups.start(queue)
+
+    def record_epoch(self, shard: Shard, epoch: int) -> None:
+        """Records which fill of the shard the cache has just reported."""
+        self.epochs.record(shard, epoch)
 
     async def fill(self, queue: Queue, head: int = HEAD) -> None:
         """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
@@ -123,7 +115,7 @@ class Filler:
         while (
             await self.cache.state(shard)
         ).residency is Residency.INITIALIZING and self.clock.monotonic_s() < until_s:
-            await self.clock.sleep(POLL_S)
+            await self.clock.sleep(LOAD_POLL_S)
 
     async def reload(self, queue: Queue) -> None:
         """Brings back stored messages that a shard lacks: a standalone node refills it, and in a cluster the sweep's

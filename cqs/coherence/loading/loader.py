@@ -17,21 +17,18 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.cache.interface import Entry, QueueCache, State, Window
-from cqs.cache.long_poll import Waiters
+from cqs.cache.interface import Entry, State, Window
 from cqs.cache.overflow import TOP_UP_LEASE_MS, Deferred, Notes, Overflow
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.fault_recorder import FaultRecorder
-from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.loading.windows import UNLIMITED, Windows, is_blocked
-from cqs.coherence.registry import Registry
+from cqs.coherence.sequence_order import Batch, sort_by_sequence
+from cqs.coherence.shared import Mechanism
 from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
-from cqs.store.scans import StoreScans
 from cqs.util.failures import report_progress
 
 RENEW_S = TOP_UP_LEASE_MS / 3_000
@@ -93,15 +90,10 @@ class Load:
         return Overflow(start=ids.END, count=deferred.hidden + deferred.blocked, notes=notes)
 
 
-@dataclass(eq=False, kw_only=True)
-class Loader:
+@dataclass(eq=False)
+class Loader(Mechanism):
     """Scans a shard in the store, and adds its messages to the cache for as long as the window has room."""
 
-    store: Store
-    cache: QueueCache
-    scans: StoreScans
-    registry: Registry
-    waiters: Waiters
     activity: Activity
     expiry: Expiry
     windows: Windows

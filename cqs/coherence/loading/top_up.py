@@ -25,20 +25,17 @@ from cachetools import TTLCache
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.cache.interface import QueueCache, Window
+from cqs.cache.interface import Window
 from cqs.cache.overflow import CAPACITY_MIN, LOW_WATER, Overflow
-from cqs.clock import Clock
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.loading.loader import Load, Loader
 from cqs.coherence.loading.windows import Windows, is_blocked
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, CqsError
-from cqs.ids import Addresses
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 from cqs.util.failures import Work, report_success
-from cqs.util.tasks import TURNS_WAITING_MAX, Background
+from cqs.util.tasks import TURNS_WAITING_MAX
 
 STEP, STEPS_MAX = 20_000, 6
 """The messages of one top-up, and how many top-ups follow each other before other work has its turn."""
@@ -54,23 +51,18 @@ _log = structlog.get_logger("cqs.fill")
 _WORK = Work("top up", "Some deep queues deliver only what is already cached.")
 
 
-@dataclass(eq=False, kw_only=True)
-class TopUps:
+@dataclass(eq=False)
+class TopUps(Mechanism):
     """Loads more of a deep shard into the cache as receives empty its window. Unless stated otherwise, coroutines raise
     CacheUnavailable, StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    addresses: Addresses
-    store: Store
-    cache: QueueCache
-    registry: Registry
-    background: Background
     expiry: Expiry
     windows: Windows
     loader: Loader
     _counting: int = 0
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._failures: TTLCache[int, int] = TTLCache(TURNS_WAITING_MAX, RETRY_S, self.clock.monotonic_s)
 
     def start(self, queue: Queue) -> None:
@@ -163,7 +155,7 @@ class TopUps:
         window = summary and summary.window
         if not (summary and window and self._is_count_due(window.overflow)) or self._counting >= COUNTS_AT_ONCE:
             return
-        cached, end = window.cached, self.addresses.next()
+        cached, end = window.cached, self.shared.addresses.next()
         missing = -(cached.ready + cached.in_flight + cached.delayed + window.overflow.count)
         self._counting += 1
         try:

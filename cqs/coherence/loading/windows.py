@@ -9,9 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cqs.cache.interface import QueueCache, Window
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Window
+from cqs.coherence.shared import Mechanism
 from cqs.features import WINDOWS
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -22,13 +21,10 @@ SETTLE_S = 60.0
 highest sequence number that it caches, and a repair may still have to put a FIFO message before that node's."""
 
 
-@dataclass(eq=False, kw_only=True)
-class Windows:
+@dataclass(eq=False)
+class Windows(Mechanism):
     """Decides how many of a shard's messages the cache may hold."""
 
-    clock: Clock
-    cache: QueueCache
-    cluster: Cluster
     size: int
     _settled_s: float = 0.0
 

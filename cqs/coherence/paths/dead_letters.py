@@ -14,26 +14,22 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Received
-from cqs.clock import Clock
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.paths.transfer import Transfer
+from cqs.coherence.shared import Mechanism
 from cqs.dead_letter_reason import Failure
-from cqs.ids import Addresses
 from cqs.message import Attribute, Message
 from cqs.queue import Queue
-from cqs.store.interface import Move, Store
+from cqs.store.interface import Move
 
 
-@dataclass(eq=False, kw_only=True)
-class DeadLetters:
+@dataclass(eq=False)
+class DeadLetters(Mechanism):
     """Moves messages to a dead-letter queue, with their ids and past receives. Methods hold a few bodies at a time, and
     raise CacheUnavailable, StoreUnavailable, or QueueDoesNotExist or TargetGone if the target was deleted or purged.
     Some messages may have moved then."""
 
-    clock: Clock
-    addresses: Addresses
-    store: Store
     entries: Entries
     expiry: Expiry
     transfer: Transfer
@@ -67,7 +63,7 @@ class DeadLetters:
             message,
             attributes=attributes,
             sequence=self.read_pool_sequence(attributes) if target.pool else 0,
-            address=self.addresses.next(self.store.rows),
+            address=self.shared.addresses.next(self.store.rows),
             moved_id=message.message_id,
             source_arn=queue.arn,
             invocation=None,

@@ -14,8 +14,6 @@ from typing import cast
 import msgspec
 
 from cqs.audit.intent import Intent
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import SKEW_MS_MAX
@@ -24,26 +22,20 @@ from cqs.coherence.paths.write_path import STORED, WritePath
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.originals import Originals
+from cqs.coherence.shared import Mechanism
 from cqs.errors import OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
-from cqs.event_listener import EventListener
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Claim, LocalStore, Store, Wanted
-from cqs.store.scans import StoreScans
+from cqs.store.interface import Claim, LocalStore, Wanted
 
 
-@dataclass(eq=False, kw_only=True)
-class FifoPath:
+@dataclass(eq=False)
+class FifoPath(Mechanism):
     """Deduplicates, numbers and stores the messages sent to FIFO queues. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
-    clock: Clock
-    store: Store
-    cluster: Cluster
-    scans: StoreScans
-    listener: EventListener
     entries: Entries
     epochs: Epochs
     dirty: DirtySet

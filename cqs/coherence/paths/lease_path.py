@@ -21,8 +21,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from cqs.audit.faults import STORE_OUTAGE
-from cqs.cache.interface import Outcome, QueueCache, State, Ticket
-from cqs.clock import Clock
+from cqs.cache.interface import Outcome, State, Ticket
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_changed_lease
@@ -33,11 +32,12 @@ from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Lease, Store
+from cqs.store.interface import Lease
 from cqs.util.aio import run_concurrently
 
 SUSPECT_HOLD_MS = 10_000
@@ -54,14 +54,11 @@ class QueuePurged(Exception):
         self.queue = queue
 
 
-@dataclass(eq=False, kw_only=True)
-class LeasePath:
+@dataclass(eq=False)
+class LeasePath(Mechanism):
     """Checks leases before deletes, and changes the visibility timeouts of received messages. Unless stated otherwise,
     methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
     registry_sync: RegistrySync
     epochs: Epochs
     marks: DirtyMarks
@@ -170,7 +167,7 @@ class LeasePath:
             if until_ms <= self.clock.now_ms():
                 if address in unknown:
                     await self.fallback.hide(queue, Ticket(address, number), until_ms)
-                self.updates.waiters.wake(queue.uid, 1, queue.shard)
+                self.waiters.wake(queue.uid, 1, queue.shard)
                 continue
             is_behind = entry is None or (entry.receive_number, entry.visible_ms) < (number, until_ms)
             is_lost = is_behind or address in unknown
@@ -199,7 +196,7 @@ class LeasePath:
         ticket = Ticket(stored.address, stored.receive_number)
         outcome = await self.cache.hide(shard_of(queue), ticket, stored.hidden_until_ms)
         if stored.hidden_until_ms <= self.clock.now_ms():
-            self.updates.waiters.wake(queue.uid, 1, queue.shard)
+            self.waiters.wake(queue.uid, 1, queue.shard)
         return outcome
 
     async def _has_epoch(self, queue: Queue, epoch: int) -> bool:

@@ -24,23 +24,21 @@ from dataclasses import dataclass
 from functools import partial
 
 from cqs import ids
-from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, State, Ticket
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
+from cqs.cache.interface import KeyClaim, Outcome, Residency, State, Ticket
 from cqs.coherence.entries import to_changed_lease, to_requeued_lease
 from cqs.coherence.idle import IdleQueues
-from cqs.coherence.loading.fill import LOAD_S_MAX, Filler
+from cqs.coherence.loading.fill import Filler
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.originals import Originals
+from cqs.coherence.shared import LOAD_S_MAX, Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
-from cqs.event_listener import EventListener
 from cqs.message import Message
 from cqs.pool import unpack_digest
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Lease, Store
+from cqs.store.interface import Lease
 
 WAIT_S, PAUSE_S = 2.0, 0.02
 """How long a call waits for a ready cache or another sender's append, and the pause between two checks."""
@@ -50,16 +48,11 @@ CANCEL_HOLD_MS = 30_000
 _REQUEUE_UNCONFIRMED = "The requeue was stored, but the cache did not confirm it, so it may not have taken effect."
 
 
-@dataclass(eq=False, kw_only=True)
-class Pools:
+@dataclass(eq=False)
+class Pools(Mechanism):
     """Carries out keyed sends, requeues and cancels on pools. Methods raise StoreUnavailable if nothing was changed,
     OutcomeUnknown if that is not known, and ServiceUnavailable if they need a ready cache and there is none."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    waiters: Waiters
-    listener: EventListener
     filler: Filler
     fallback: Fallback
     fallback_leases: FallbackLeases
@@ -149,14 +142,14 @@ class Pools:
         `is_acting` may this data centre take the queue over from another."""
         if shard_of(queue) not in self.idle.written:
             await self.idle.activate(queue)
-        is_loading = self.filler.cluster.election is not None  # The whole pool fits, and is on its way.
+        is_loading = self.cluster.election is not None  # The whole pool fits, and is on its way.
         deadline_s, is_configured = self.clock.monotonic_s() + (LOAD_S_MAX if is_loading else WAIT_S), False
         while True:
             with contextlib.suppress(CacheUnavailable):
                 if (owners := await self.cache.reserve_keys(shard_of(queue), claims)) is not None:
                     return owners
                 if is_loading:
-                    self.filler.cluster.membership.check_serving()
+                    self.cluster.membership.check_serving()
                     await self.filler.fill_now(queue, 0)
                     self.filler.top_ups.start(queue)
                 elif await self.is_partial(queue):

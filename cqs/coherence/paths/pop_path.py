@@ -38,22 +38,18 @@ import structlog
 from msgspec.structs import replace
 
 from cqs.audit.intent import Intent
-from cqs.cache.interface import TOMBSTONE_MS, QueueCache, Received, Taken, TakeRequest
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
 from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.intents import Intents
 from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore
 from cqs.coherence.releases import Releases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
-from cqs.event_listener import EventListener
 from cqs.events import Write
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 
 LEASE_MS = TOMBSTONE_MS // 2
 """How long a pop hides what it takes. It begins its delete only in the first half of that."""
@@ -61,17 +57,12 @@ RENEWAL_S_MAX, _POLL_S = 4.0, 0.02
 _log = structlog.get_logger("cqs.pop")
 
 
-@dataclass(eq=False, kw_only=True)
-class PopPath:
+@dataclass(eq=False)
+class PopPath(Mechanism):
     """Deletes messages before a receive returns them, so that each is delivered at most once. The listener hears of a
     pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both. Messages that a pop
     releases lack that mark. `began_s` is from before the take, by the monotonic clock."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    listener: EventListener
     intents: Intents
     read_path: ReadPath
     suspect: SuspectCache
@@ -120,9 +111,7 @@ class PopPath:
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:
-                opened = await delete_from_store(
-                    self.store, self.listener, self.intents, Write.POP, [(queue, addresses)]
-                )
+                opened = await self.intents.delete(Write.POP, [(queue, addresses)])
         except CqsError:
             await self.releases.release(queue, taken, "")
             raise

@@ -18,11 +18,7 @@ from functools import partial
 
 import msgspec
 
-from cqs.cache.interface import QueueCache, Received, Residency, Taken, TakeRequest
-from cqs.cache.long_poll import Waiters
-from cqs.cache.wakeups import Wakeups
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Received, Residency, Taken, TakeRequest
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_leases
@@ -31,43 +27,33 @@ from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore, WithoutCache
 from cqs.coherence.releases import Releases
 from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
-from cqs.event_listener import EventListener
 from cqs.invocation import Invocation
-from cqs.metrics.node import NodeMetrics
 from cqs.pool import Pool
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
+
+__all__ = ["FromStore", "ReadPath"]
 
 DAMAGED_MS = 60_000
 """After so long, a damaged message that stops its group is read again."""
 
 
-@dataclass(eq=False, kw_only=True)
-class ReadPath:
+@dataclass(eq=False)
+class ReadPath(Mechanism):
     """Takes a shard's messages for a receive, adds their contents, and stores their leases. Methods that return
     messages raise StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    waiters: Waiters
-    listener: EventListener
-    dirty: DirtySet
     marks: DirtyMarks
     filler: Filler
     idle: IdleQueues
     deadlines: Deadlines
-    wakeups: Wakeups
-    metrics: NodeMetrics
     expiry: Expiry
     top_ups: TopUps
     updates: CacheUpdates
@@ -76,8 +62,6 @@ class ReadPath:
     lost_leases: LostLeases
     suspect: SuspectCache
     without_cache: WithoutCache
-    is_leases_on: bool
-    """Whether the leases of standard queues are stored, too."""
 
     async def take(
         self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
@@ -91,7 +75,7 @@ class ReadPath:
         if self.deadlines.is_outdated():
             await self.deadlines.correct()
         shard = shard_of(queue)
-        is_usable = shard not in self.dirty
+        is_usable = shard not in self.marks.dirty
         if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
             try:
                 taken = await self.cache.take(shard, request)
@@ -126,6 +110,10 @@ class ReadPath:
             await self.releases.give_back(queue, unwanted)
         wanted = [one for one in taken.received if one.address not in taken.superseded]
         return msgspec.structs.replace(taken, received=wanted)
+
+    async def release(self, queue: Queue, taken: list[Received], attempt_id: str) -> None:
+        """Undoes a receive that does not deliver these messages (`cqs.coherence.releases`)."""
+        await self.releases.release(queue, taken, attempt_id)
 
     async def forget_takes(self, queue: Queue, invocations: list[Invocation]) -> None:
         """Tells the cache that these calls deliver nothing of their take, and may take again. Never raises."""
@@ -164,7 +152,7 @@ class ReadPath:
         if not taken:
             return taken
         is_complete = all([one.message for one in taken])
-        is_contested = self.is_leases_on and not queue.settings.is_fifo and shard_of(queue) in self.marks
+        is_contested = self.shared.is_leases_on and not queue.settings.is_fifo and shard_of(queue) in self.marks
         try:
             if not is_complete:
                 leased = await self._load_contents(queue, taken)
@@ -174,7 +162,7 @@ class ReadPath:
                 leased = await self.lost_leases.filter_still_held(queue, leased, attempt_id)
             elif is_contested or (queue.pool is not None and self._must_store_lease(queue.pool)):
                 await self.store.lease(queue, to_leases(leased))
-            elif self.is_leases_on:
+            elif self.shared.is_leases_on:
                 self.store.lease_soon(queue, to_leases(leased))
         except (StoreUnavailable, OutcomeUnknown):
             await self.releases.release(queue, taken, attempt_id)
@@ -200,7 +188,7 @@ class ReadPath:
     def _must_store_lease(self, pool: Pool) -> bool:
         """Returns whether a receive from this pool waits until its leases are stored. The server that takes over counts
         the messages in flight by their leases."""
-        return pool.may_block and self.is_leases_on and self.cluster.election is not None
+        return pool.may_block and self.shared.is_leases_on and self.cluster.election is not None
 
     async def _load_contents(self, queue: Queue, taken: list[Received]) -> list[Received]:
         """Adds the contents that the cache lacked. A message that stays without was deleted or is corrupted. Second
@@ -214,10 +202,10 @@ class ReadPath:
     def gets_wakeups(self, queue: Queue) -> bool:
         """Returns whether this node is notified when the queue's messages become ready."""
         if queue.layout is None:
-            return self.wakeups.is_subscribed(shard_of(queue))
-        return all(self.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
+            return self.shared.wakeups.is_subscribed(shard_of(queue))
+        return all(self.shared.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
 
     def forward_wakeup(self, queue: Queue) -> None:
         """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""
         if not self.waiters.wake_spare(queue.uid, 1, queue.shard):
-            self.wakeups.forward(shard_of(queue), 1)
+            self.shared.wakeups.forward(shard_of(queue), 1)

@@ -16,13 +16,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from cqs.cache.interface import QueueCache, TakeRequest
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
+from cqs.cache.interface import TakeRequest
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable, SqsError
 from cqs.layout import find_number
 from cqs.queue import Queue
@@ -36,14 +35,11 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-@dataclass(eq=False, kw_only=True)
-class ShardRouter:
+@dataclass(eq=False)
+class ShardRouter(Mechanism):
     """Chooses the shard of a queue for each send, receive and receipt handle. A shard is returned as its number, or as
     the queue standing for it (`Queue.with_shard`)."""
 
-    clock: Clock
-    cache: QueueCache
-    waiters: Waiters
     registry_sync: RegistrySync
     dirty: DirtySet
     marks: DirtyMarks

@@ -32,9 +32,7 @@ from typing import NamedTuple
 import msgspec
 
 from cqs.audit.intent import Intent
-from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest, Ticket
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
+from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Taken, TakeRequest, Ticket
 from cqs.coherence.activity import Activity
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
@@ -47,13 +45,13 @@ from cqs.coherence.missing import MissingMessages
 from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
-from cqs.event_listener import EventListener
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import READ_AT_ONCE, Move, Store, Wanted
+from cqs.store.interface import READ_AT_ONCE, Move, Wanted
 from cqs.util.loops import retry_forever
 
 IN_FLIGHT_AT_ONCE = 1_000
@@ -72,16 +70,11 @@ class _Moved(NamedTuple):
     opened: Sequence[Intent]
 
 
-@dataclass(eq=False, kw_only=True)
-class Transfer:
+@dataclass(eq=False)
+class Transfer(Mechanism):
     """Takes messages from one queue and moves them to another, in the store and then in the cache. Methods raise
     CacheUnavailable, StoreUnavailable."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    waiters: Waiters
-    listener: EventListener
     intents: Intents
     missing: MissingMessages
     activity: Activity
@@ -94,6 +87,7 @@ class Transfer:
     idle: IdleQueues
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.movers = asyncio.Semaphore(MOVERS_MAX)
         """Limits concurrent moves, and so their memory. It is held while contents are read and moved."""
 

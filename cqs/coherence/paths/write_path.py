@@ -23,11 +23,8 @@ from typing import cast
 from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry
 from cqs.cache.sends import Stage
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.intents import Intents
@@ -37,14 +34,13 @@ from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
-from cqs.event_listener import EventListener
 from cqs.events import Write
-from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import LocalStore, Store
+from cqs.store.interface import LocalStore
 from cqs.util.coalescer import Coalescer
 
 STORED = (
@@ -52,17 +48,12 @@ STORED = (
 )
 
 
-@dataclass(eq=False, kw_only=True)
-class WritePath:
+@dataclass(eq=False)
+class WritePath(Mechanism):
     """Writes sends and deletes to the store, and then to the cache. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
-    clock: Clock
-    store: Store
-    cluster: Cluster
-    listener: EventListener
     intents: Intents
-    addresses: Addresses
     activity: Activity
     registry_sync: RegistrySync
     entries: Entries
@@ -74,6 +65,7 @@ class WritePath:
     repeats: RepeatedSends
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._puts = Coalescer()
         recent = getattr(self.store, "recent_sends", None)
         self.attempts = SendAttempts(recent) if recent and self.cluster.is_standalone else None
@@ -86,7 +78,7 @@ class WritePath:
         self.cluster.membership.check()
         shard = shard_of(queue)
         is_cached = shard in self.epochs and shard not in self.dirty
-        return self.addresses.take(count, self.store.rows, is_common=is_cached)
+        return self.shared.addresses.take(count, self.store.rows, is_common=is_cached)
 
     def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:
         """Adds messages to one standard queue; see `append_all`."""
@@ -197,6 +189,12 @@ class WritePath:
             raise current
         return current
 
+    async def delete_unreported(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Deletes messages that may yet be stored, and reports them as doubtful instead of deleted."""
+        self.listener.doubtful(queue, addresses)
+        self.intents.doubt(await self.intents.delete(Write.DELETE, [(queue, addresses)]))
+        await self.updates.remove(queue, addresses)
+
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> list[Queue | CqsError]:
         """Deletes messages in one commit; when it returns, no node delivers them any more. Several parts need a
         `LocalStore`. Idempotent. A crash between store and cache causes at most one redelivery.
@@ -213,7 +211,7 @@ class WritePath:
                                           generation 4: deletes m there            acknowledged, and m is redelivered
         """
         begun_ms = self.clock.now_ms()
-        opened = await delete_from_store(self.store, self.listener, self.intents, Write.DELETE, parts)
+        opened = await self.intents.delete(Write.DELETE, parts)
         results: list[Queue | CqsError] = []
         try:
             for queue, addresses in parts:

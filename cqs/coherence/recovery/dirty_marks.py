@@ -39,8 +39,8 @@ marks within LEASE_S, which is sooner than it can be declared dead; a mark that 
 
 There is one mark per node, shard and outage. It covers the addresses (time-ordered message ids) of the next COVER_MS,
 and all old ones once it is widened, so an outage costs a write or two instead of one per message. It stays until
-nothing is dirty, and for LINGER_S after the cache has the leases that this node gave from the store (`lease_expiry`).
-A receive that lasts longer than that checks the store with or without a mark:
+nothing is dirty, and for LINGER_S after the cache has the leases that this node gave from the store
+(`fallback_leases`). A receive that lasts longer than that checks the store with or without a mark:
 
     node A                                 cache                         node B
     ──────                                 ─────                         ──────
@@ -58,14 +58,10 @@ from dataclasses import dataclass
 import structlog
 
 from cqs import ids
-from cqs.cache.interface import QueueCache
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import LEASE_S
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
@@ -85,20 +81,16 @@ LINGER_S = 3.0
 _log = structlog.get_logger("cqs.marks")
 
 
-@dataclass(eq=False, kw_only=True)
-class DirtyMarks:
+@dataclass(eq=False)
+class DirtyMarks(Mechanism):
     """Warns other nodes, through marks in the store, that a shard's cache may be wrong, and reads their warnings. Times
     are of the monotonic clock. Unless stated otherwise, coroutines raise StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    cache: QueueCache
-    cluster: Cluster
-    registry: Registry
-    waiters: Waiters
     dirty: DirtySet
     fallback_leases: FallbackLeases
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.own: dict[Shard, DirtyMark] = {}
         """The marks that this incarnation (run) of this node has stored."""
         self.foreign: dict[tuple[int, int], list[DirtyMark]] = {}

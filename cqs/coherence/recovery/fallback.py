@@ -50,7 +50,6 @@ or a repair, so it is given up when the cache is ready again.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -58,9 +57,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Ticket
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Ticket
 from cqs.coherence.entries import to_leases, to_released_lease
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
@@ -68,13 +65,13 @@ from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import Hints
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.row_heads import HEAD_MAX, READ_AHEAD, RowHeads
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import Shard, shard_of
-from cqs.store.interface import Lease, Store, Stored
+from cqs.store.interface import Lease, Stored
 from cqs.util.aio import run_until
 
 RIVALS_S_MAX = 0.25
@@ -87,26 +84,21 @@ CHOICES_MAX = 3
 Held = list[Received]
 
 
-@dataclass(eq=False, kw_only=True)
-class Fallback:
+@dataclass(eq=False)
+class Fallback(Mechanism):
     """Takes messages, and checks and changes leases, directly in the store while the cache cannot. Methods raise
     StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    rng: random.Random
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
     epochs: Epochs
     marks: DirtyMarks
     leases: FallbackLeases
-    copies: LeaseCopies
     row_heads: RowHeads
     faults: FaultRecorder
     is_hint_on: bool
     """Whether the tag `cqs:consistency-hint` is honoured."""
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.hints = Hints()
 
     async def take(self, queue: Queue, count_max: int, visibility_ms: int, may_give_up: bool) -> Held | None:
@@ -130,7 +122,7 @@ class Fallback:
                     await choosing
                 elif not await run_until(choosing, partial(self._is_cache_ready, shard), CACHE_POLL_S):
                     self.leases.discard(shard, [one.address for one in held])
-                    await self.copies.withdraw(queue, [], held)
+                    await self.leases.withdraw(queue, [], held)
                     return None
                 chosen, began_s = held, self.clock.monotonic_s()
                 held = leased = await self._filter_free(queue, held)
@@ -141,7 +133,7 @@ class Fallback:
                 if held and others:
                     await self._wait_for_rivals(began_s)
                 kept = await self._enter_in_cache(queue, await self._filter_won(queue, held), epoch)
-                await self.copies.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
+                await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
             except BaseException:
                 self.leases.discard(shard, [one.address for one in held])
                 if visibility_ms:
@@ -202,10 +194,10 @@ class Fallback:
             oldest = await self.row_heads.read_oldest(queue, rows, min(HEAD_MAX, k + ahead))
             ours = self.leases.get_active(shard, self.clock.now_ms())  # may have grown while the rows were read
             free = [one for one in oldest if one.address not in ours]
-            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.rng)]
+            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.shared.rng)]
             await self._hold(queue, picked, visibility_ms, held)
             return bool(picked)
-        self.rng.shuffle(rows)
+        self.shared.rng.shuffle(rows)
         is_any_free, end_s = False, self.clock.monotonic_s() + CHOOSE_S
         for row in self.sort_own_rows_first(queue, rows):
             hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
@@ -307,7 +299,7 @@ class Fallback:
             message=None,
             receive_count=1 + (last.receive_count if last is not None else 0),
             first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
-            receive_number=self.leases.next_number(now_ms, self.rng, last.receive_number if last else 0),
+            receive_number=self.leases.next_number(now_ms, self.shared.rng, last.receive_number if last else 0),
             received_ms=now_ms,
             hidden_until_ms=now_ms + visibility_ms,
         )

@@ -23,15 +23,12 @@ from dataclasses import dataclass
 
 import structlog
 
-from cqs.cache.interface import QueueCache
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.repair import Repair
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -52,15 +49,11 @@ to be dead by then."""
 _log = structlog.get_logger("cqs.handoff")
 
 
-@dataclass(eq=False, kw_only=True)
-class Handoff:
+@dataclass(eq=False)
+class Handoff(Mechanism):
     """Asks other nodes to repair a cache that this one can't reach, and does such repairs for them. Methods raise
     StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    cache: QueueCache
-    cluster: Cluster
-    registry: Registry
     dirty: DirtySet
     marks: DirtyMarks
     filler: Filler

@@ -11,20 +11,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cqs import limits
-from cqs.cache.interface import Outcome, QueueCache, Received, Residency
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Outcome, Received, Residency
 from cqs.coherence.entries import to_released_lease
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.releases import Releases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
-from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
 from cqs.util.failures import Work
-from cqs.util.tasks import Background
 
 RELEASE_POLL_S, RELEASE_POLLS_MAX = 0.1, 600
 RELEASE_WAIT_S = 2.0
@@ -33,18 +28,11 @@ _DELIVER, _RELEASE = "deliver", "release"
 _WORK = Work("lost leases", "Messages of failed receives return only after their visibility timeout.")
 
 
-@dataclass(eq=False, kw_only=True)
-class LostLeases:
+@dataclass(eq=False)
+class LostLeases(Mechanism):
     """Checks that a FIFO receive still holds its leases, and releases the messages that it must not deliver."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    waiters: Waiters
-    listener: EventListener
     filler: Filler
-    background: Background
     releases: Releases
 
     async def confirm_replay(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:

@@ -5,30 +5,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import QueueCache
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
-from cqs.store.scans import StoreScans
 
 
-@dataclass(eq=False, kw_only=True)
-class Originals:
+@dataclass(eq=False)
+class Originals(Mechanism):
     """Makes sure that the original of a duplicate send can be received. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    scans: StoreScans
     activity: Activity
     registry_sync: RegistrySync
     entries: Entries

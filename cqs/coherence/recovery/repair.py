@@ -25,47 +25,40 @@ from dataclasses import dataclass
 
 import structlog
 
-from cqs.cache.interface import Entry, Outcome, QueueCache, Residency, State, Ticket
-from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Entry, Outcome, Residency, State, Ticket
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.windows import Windows
 from cqs.coherence.missing import MissingMessages
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.recovery.lease_copies import LeaseCopies
-from cqs.coherence.registry import Registry
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
-from cqs.store.scans import StoreScans
 from cqs.util.failures import isolate, report_failure, report_progress, report_success
 from cqs.util.loops import Loop, Pause
 from cqs.util.retry import Backoff
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """The pause between two steps, and its maximum. It grows while a reachable cache refuses them because it is full."""
+EXPIRY_MS = 1_000
 BATCH = 500
 _log = structlog.get_logger("cqs.repair")
 
 
-@dataclass(eq=False, kw_only=True)
-class Repair:
+@dataclass(eq=False)
+class Repair(Mechanism):
     """Corrects the cache from the store for each dirty address, so that its shard can serve again."""
 
-    clock: Clock
-    cache: QueueCache
-    cluster: Cluster
-    scans: StoreScans
-    registry: Registry
-    waiters: Waiters
     entries: Entries
     missing: MissingMessages
     epochs: Epochs
     windows: Windows
     dirty: DirtySet
-    copies: LeaseCopies
+    marks: DirtyMarks
+    leases: FallbackLeases
 
     def build_loop(self) -> Loop:
         backoff = Backoff(2 * PAUSE_MS / 1_000, PAUSE_MS_MAX / 1_000)
@@ -78,6 +71,19 @@ class Repair:
 
         effect = "Queues stay slow after an outage of the cache, and FIFO queues may deliver nothing."
         return Loop("repair", effect, repair, PAUSE_MS / 1_000, self.clock)
+
+    def build_lease_loop(self) -> Loop:
+        effect = "Receives stay slow after an outage of the cache."
+        return Loop("lease expiry", effect, self.forget_leases, EXPIRY_MS / 1_000, self.clock)
+
+    async def forget_leases(self) -> None:
+        """Forgets the fallback leases that have expired, and those that keep a shard marked needlessly. A shard waits
+        while it is dirty, being filled or served from the store, and if its cache or store does not respond."""
+        self.leases.expire(self.clock.now_ms())
+        for shard in list(self.marks.own):
+            if shard not in self.dirty:
+                with isolate(shard.storage_id, "lease_expiry_postponed"):
+                    await self.leases.forget_cached(shard, self.reconcile, self.marks.prolong)
 
     async def step(self) -> bool:
         """Repairs what can be repaired now. Returns True if messages were read from the store but the cache refused
@@ -148,7 +154,7 @@ class Repair:
         wanted = addresses
         if queue.settings.is_fifo:
             intact = await self.entries.filter_intact(queue, addresses)
-            damaged = [one for one in addresses if (queue.storage_id, one) in self.entries.store.damage]
+            damaged = [one for one in addresses if (queue.storage_id, one) in self.store.damage]
             wanted = sorted(await self.scans.filter_confirmed(queue, [*intact, *damaged]))
         stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
         gone = [address for address in addresses if address not in stored]
@@ -208,7 +214,7 @@ class Repair:
             ticket = Ticket(stored.address, stored.receive_number)
             if await self.cache.hide(shard, ticket, stored.visible_ms, may_shorten=False) is Outcome.STALE:
                 return False
-        if not await self.copies.adopt(queue, missed):
+        if not await self.leases.adopt(queue, missed):
             raise CacheUnavailable("The cache was not repaired, because a message was received meanwhile.")
         return True
 

@@ -9,13 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cqs import ids
-from cqs.cache.interface import QueueCache, Residency
-from cqs.clock import Clock
-from cqs.coherence.registry import Registry
+from cqs.cache.interface import Residency
 from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.shared import Mechanism
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import READ_AT_ONCE, Store
+from cqs.store.interface import READ_AT_ONCE
 from cqs.util.failures import isolate, report_progress
 from cqs.util.loops import Loop, Pause
 
@@ -26,14 +25,10 @@ READ_MAX = 2_000
 """The most messages whose contents one search reads."""
 
 
-@dataclass(eq=False, kw_only=True)
-class ReplacedCopies:
+@dataclass(eq=False)
+class ReplacedCopies(Mechanism):
     """Discards replaced copies that are in no cache. What it misses is left to the receive that meets it."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    registry: Registry
     repeats: RepeatedSends
 
     def build_loop(self) -> Loop:

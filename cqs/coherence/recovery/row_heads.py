@@ -27,13 +27,12 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 
 from cqs import ids
-from cqs.clock import Clock
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.pool import tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store, Stored
+from cqs.store.interface import Stored
 from cqs.util.aio import run_concurrently
 
 READ_AHEAD = 20
@@ -69,17 +68,15 @@ class Head:
     end: int | None
 
 
-@dataclass(eq=False, kw_only=True)
-class RowHeads:
+@dataclass(eq=False)
+class RowHeads(Mechanism):
     """Finds the oldest deliverable messages in a shard's rows, for receives from the store. Methods raise
     StoreUnavailable."""
 
-    clock: Clock
-    store: Store
-    registry: Registry
     leases: FallbackLeases
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self._skipped: LRUCache[tuple[int, int], _Skipped] = LRUCache(_REMEMBERED_MAX)
         self._unreadable: LRUCache[int, None] = LRUCache(_REMEMBERED_MAX)
         self._listing: dict[int, asyncio.Future[list[int]]] = {}

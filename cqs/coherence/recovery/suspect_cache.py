@@ -7,36 +7,29 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cqs.cache.interface import Entry, QueueCache, Received, State
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Entry, Received, State
 from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import to_entry, to_state
 from cqs.coherence.recovery.dirty_marks import LINGER_S, DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.recovery.lease_copies import LeaseCopies
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
+from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Lease, Store, Stored
+from cqs.store.interface import Lease, Stored
 
 
-@dataclass(eq=False, kw_only=True)
-class SuspectCache:
+@dataclass(eq=False)
+class SuspectCache(Mechanism):
     """Filters out of a take the messages that the store shows as deleted, purged or leased to another receiver. Methods
     raise StoreUnavailable, OutcomeUnknown."""
 
-    clock: Clock
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
     registry_sync: RegistrySync
     marks: DirtyMarks
     fallback_leases: FallbackLeases
-    copies: LeaseCopies
     updates: CacheUpdates
     releases: Releases
     lost_leases: LostLeases
@@ -71,7 +64,7 @@ class SuspectCache:
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
             foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
             await self._hide_foreign(queue, foreign, leases)
-            await self.copies.withdraw(queue, replaced, [])
+            await self.fallback_leases.withdraw(queue, replaced, [])
         except CqsError as error:
             if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
                 await self.releases.give_back(queue, taken)
@@ -94,7 +87,7 @@ class SuspectCache:
                 await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
             else:
                 adopted.append((one.receive_number, self._to_entry(queue, one, lease)))
-        await self.copies.adopt(queue, adopted)
+        await self.fallback_leases.adopt(queue, adopted)
 
     async def _read_store(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
         """Returns the addresses that the store does not have, and the leases that it has."""

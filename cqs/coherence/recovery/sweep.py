@@ -33,7 +33,6 @@ one had acknowledged but not replicated when it died. A standalone node does not
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
@@ -43,22 +42,18 @@ import structlog
 from cachetools import TTLCache
 
 from cqs import ids
-from cqs.cache.interface import QueueCache, Residency, ShardSummary
-from cqs.clock import Clock
-from cqs.cluster.cluster import Cluster
+from cqs.cache.interface import Residency, ShardSummary
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.repair import Repair
-from cqs.coherence.registry import Registry
+from cqs.coherence.shared import Mechanism
 from cqs.metrics.declarations import SWEEP_FOUND
-from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
-from cqs.store.scans import DeepScan, StoreScans
+from cqs.store.scans import DeepScan
 from cqs.util.failures import Subject, Work, find_failures, isolate, report_failure, report_progress
 from cqs.util.loops import DONE, Loop, Pause
 
@@ -98,19 +93,11 @@ class _Backlog:
         )
 
 
-@dataclass(eq=False, kw_only=True)
-class Sweep:
+@dataclass(eq=False)
+class Sweep(Mechanism):
     """Scans the store for messages that the cache lacks, puts them back, and counts them. A queue whose cache or rows
     can't be read is skipped."""
 
-    clock: Clock
-    rng: random.Random
-    store: Store
-    cache: QueueCache
-    cluster: Cluster
-    scans: StoreScans
-    registry: Registry
-    metrics: NodeMetrics
     activity: Activity
     entries: Entries
     dirty: DirtySet
@@ -119,6 +106,7 @@ class Sweep:
     repair: Repair
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         self.found = 0
         self.problem = ""
         """Why something was skipped since the last pass began; "" = nothing was."""
@@ -163,7 +151,7 @@ class Sweep:
         queue."""
         if self.cluster.maintenance.is_held:
             shards = self.registry.list_shards()
-            queues = self.rng.sample(shards, len(shards))
+            queues = self.shared.rng.sample(shards, len(shards))
             await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
     async def _run_cold_pass(self) -> Pause | None:

@@ -16,12 +16,12 @@ from dataclasses import dataclass
 import msgspec
 
 from cqs.cache.interface import Received, Taken, TakeRequest
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.shared import Mechanism
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 
@@ -38,12 +38,11 @@ class FromStore(msgspec.Struct, frozen=True):
 Retake = Callable[..., Awaitable[Taken | FromStore]]
 
 
-@dataclass(eq=False, kw_only=True)
-class WithoutCache:
+@dataclass(eq=False)
+class WithoutCache(Mechanism):
     """Decides whether a take that the cache could not serve goes to the store, waits for a fill, or gets nothing.
     Methods raise StoreUnavailable, OutcomeUnknown."""
 
-    cluster: Cluster
     registry_sync: RegistrySync
     marks: DirtyMarks
     filler: Filler

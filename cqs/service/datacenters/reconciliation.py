@@ -32,8 +32,8 @@ from msgspec.structs import replace
 
 from cqs import ids
 from cqs.audit.faults import PARTITION
-from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.registry_sync import SYNC_MS
+from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.errors import (
     CqsError,
     InvalidAttributeValue,

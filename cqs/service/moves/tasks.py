@@ -39,7 +39,7 @@ import msgspec
 from cqs import limits
 from cqs.cache.interface import Residency
 from cqs.changes.notes import note
-from cqs.coherence.loading.fill import LOAD_S_MAX
+from cqs.coherence.shared import LOAD_S_MAX
 from cqs.errors import (
     NO_DEAD_LETTER_QUEUE,
     CqsError,

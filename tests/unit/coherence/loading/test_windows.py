@@ -95,7 +95,7 @@ async def test_a_deep_queue_is_counted_shown_and_drained_in_order(bench, name, i
 @pytest.mark.parametrize("waiting_max", [7, 20_000])
 @pytest.mark.parametrize("ahead_ms", [30, 10**9])
 async def test_fifo_order_is_that_of_sequences_not_of_addresses(bench, monkeypatch, waiting_max, ahead_ms):
-    monkeypatch.setattr("cqs.coherence.loading.sequence_order.WAITING_MAX", waiting_max)
+    monkeypatch.setattr("cqs.coherence.sequence_order.WAITING_MAX", waiting_max)
     monkeypatch.setattr("cqs.store.memory.SCAN_PAGE", 25)
     queue, rng, now_ms = await bench.activate(await bench.create("orders.fifo")), random.Random(1), bench.clock.now_ms()
     for n, body in enumerate(BODIES):

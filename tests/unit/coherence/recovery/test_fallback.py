@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cqs.cache.interface import Entry, Residency
-from cqs.coherence.recovery.lease_expiry import EXPIRY_MS
+from cqs.coherence.recovery.repair import EXPIRY_MS
 from cqs.errors import CacheUnavailable, InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.receipt import first_receive_number
@@ -447,7 +447,7 @@ async def test_expired_leases_are_forgotten_though_nobody_receives_from_the_queu
     began_ms = bench.clock.now_ms()
 
     bench.clock.advance_ms(EXPIRY_MS)
-    await bench.engine.coherence.lease_expiry.build_loop().step()
+    await bench.engine.coherence.repair.build_lease_loop().step()
 
     leases = bench.engine.coherence.fallback_leases
     assert [len(leases.get_active(shard_of(queue), began_ms)) for queue in (brief, long)] == [0, 1]

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from cqs.cache.interface import TakeRequest
-from cqs.coherence.recovery import lease_expiry
+from cqs.coherence.recovery import fallback_leases
 from cqs.metrics import declarations
 from cqs.node import statistics
 from cqs.service import queues
@@ -44,7 +44,7 @@ async def receive_in_an_outage(count, is_lost=False):
 
 async def stays_marked(town):
     for _ in range(8):
-        await town.nodes["a"].engine.coherence.lease_expiry.step()
+        await town.nodes["a"].engine.coherence.repair.forget_leases()
         await town.pass_ms(1_000)
     return bool(await town.nodes["b"].engine.cluster.coordination.dirty_marks())
 
@@ -84,7 +84,7 @@ async def stall_after(owner, name, work):
 
 @LOST_OR_KEPT
 async def test_messages_that_are_still_held_cost_the_others_no_reads_of_the_store(is_lost, monkeypatch):
-    monkeypatch.setattr(lease_expiry, "BATCH", 2)
+    monkeypatch.setattr(fallback_leases, "BATCH", 2)
     town, a, b, queue, _ = await receive_in_an_outage(5, is_lost)
     await stays_marked(town)
 
@@ -94,7 +94,7 @@ async def test_messages_that_are_still_held_cost_the_others_no_reads_of_the_stor
         with counting_reads(town.store) as count:
             await node.send(queue, "new")
             assert await node.drain(queue) == ["new"]
-            await node.engine.coherence.lease_expiry.step()
+            await node.engine.coherence.repair.forget_leases()
             assert count() == 0
 
 
@@ -197,7 +197,7 @@ async def test_a_receive_that_took_the_message_before_the_repair_does_not_delive
     await town.pass_ms(5_000, is_working=False)
     receiving, resume = await stall_after(town.cache, "take", b.bodies(queue))
     await a.repair()
-    await a.engine.coherence.lease_expiry.step()
+    await a.engine.coherence.repair.forget_leases()
     await town.pass_ms(1_000 * seconds)
 
     resume.set()
