@@ -55,14 +55,16 @@ class ClockGuard:
         self.read()  # An earlier doubt that has run out is not renewed by this gap.
         self._record_step(now_ms - (last_ms or now_ms), GAP_MS)
 
-    def look(self) -> None:
-        """Notices a step since the last look. Cheap; call it often."""
+    def look(self) -> bool:
+        """Notices a step since the last look, and returns whether one back is still to be corrected. Cheap; call it
+        often."""
         if self._offset_ms is not None:
             offset_ms = self._measure_offset_ms()
             if abs(offset_ms - self._offset_ms) > JUMP_MS:
                 offset_ms = self._measure_offset_ms()  # The process may have been paused between the two clocks.
                 self._record_step(offset_ms - self._offset_ms, JUMP_MS)
             self._offset_ms = offset_ms
+        return self.set_back_ms > 0
 
     def read(self) -> ClockState:
         """Checks for a step, and returns the time and how far it may be ahead."""

@@ -59,11 +59,6 @@ class Deadlines(Mechanism):
         self._stale: set[int] = set()
         """The storage ids whose shards still have the old deadlines."""
 
-    def is_outdated(self) -> bool:
-        """Returns whether `correct` must be awaited before a lease is given or changed."""
-        self.guard.look()
-        return self.guard.set_back_ms > 0
-
     def build_loop(self) -> Loop:
         effect = "If the clock is set back, delays and visibility timeouts may end late."
         return Loop("deadlines", effect, self.check, CHECK_S, self.clock)
@@ -75,10 +70,10 @@ class Deadlines(Mechanism):
         await self.guard.save(every_ms)
 
     async def correct(self) -> None:
-        """Stores the corrected deadlines, and refills the shards. A shard whose cache is unreachable is left to the
-        next call."""
+        """Stores the corrected deadlines, and refills the shards. While `guard.look` says so, await this before a lease
+        is given or changed. A shard whose cache is unreachable is left to the next call."""
         async with self._correcting:
-            while self.is_outdated():
+            while self.guard.look():
                 by_ms = self.guard.set_back_ms
                 await self.clock.sleep(SETTLE_S)
                 for queue in self.registry.list_shards():

@@ -206,7 +206,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             may_have_more = await redrive.dead_letter(engine, queue, taken.dead)
             taken = await redrive.stop_at_damage(engine, queue, taken, request.attempt_id)
         else:
-            may_have_more = taken.is_unfinished
+            may_have_more = not taken.received and taken.is_unfinished
         if taken.received:
             leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay, began_s)
             received = await (

@@ -82,7 +82,8 @@ async def receive_for_all(
 
     Only a plain queue's receives share a take. If one take were divided among them in a FIFO queue, two receivers could
     get the same group. In a pool, one group would get the turns of others."""
-    message_rules.check_attempt(queue.settings, request.attempt_id)
+    if request.attempt_id:
+        message_rules.check_attempt(queue.settings, request.attempt_id)
     each, replace = request.count_max, msgspec.structs.replace
     if count > 1:
         request = replace(request, count_max=each * count) if queue.is_plain else replace(request, turns=count)

@@ -78,14 +78,15 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
     try:
         with reporting_changes(engine, queue, [one.receipt for one in changes if one.receipt], done):
             for one in changes:
+                until_ms = now_ms + one.timeout_ms
                 try:
-                    receipt = await _hide(engine, queue, one, now_ms)
+                    receipt = await _hide(engine, queue, one, until_ms)
                 except SqsError as error:
                     errors.append(error)
                 else:
                     errors.append(None)
                     if receipt is not None:
-                        done.append((receipt, now_ms + one.timeout_ms))
+                        done.append((receipt, until_ms))
             if done:
                 await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
@@ -112,19 +113,19 @@ def reporting_changes(
             engine.listener.hidden(queue, receipt, until_ms)
 
 
-async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt | None:
+async def _hide(engine: Engine, queue: Queue, change: _Change, until_ms: int) -> Receipt | None:
     """Begins the change of one lease, and returns its receipt, or None if nothing is left to do."""
     handle, receipt, timeout_ms, is_repeat = change
     if receipt is None:
         raise ReceiptHandleIsInvalid(handle)
-    if timeout_ms and now_ms + timeout_ms > receipt.received_ms + limits.VISIBILITY_S_MAX * 1000:
+    if timeout_ms and until_ms > receipt.received_ms + limits.VISIBILITY_S_MAX * 1000:
         raise InvalidParameterValue.of(
             timeout_ms // 1000,
             "VisibilityTimeout",
             f"Total VisibilityTimeout for the message is beyond the limit [{limits.VISIBILITY_S_MAX} seconds]",
         )
     lease_path, address = engine.coherence.lease_path, receipt.address
-    outcome = await lease_path.hide(queue, Ticket(address, receipt.receive_number), now_ms + timeout_ms)
+    outcome = await lease_path.hide(queue, Ticket(address, receipt.receive_number), until_ms)
     if outcome is not Outcome.DONE and is_repeat and not timeout_ms:
         return None
     if outcome is Outcome.STALE and queue.settings.is_fifo:
@@ -133,7 +134,7 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
         if outcome is not Outcome.STALE or (ticket := await lease_path.find_lease(queue, address)) is None:
             break
         receipt = msgspec.structs.replace(receipt, receive_number=ticket.receive_number)
-        outcome = await lease_path.hide(queue, ticket, now_ms + timeout_ms)
+        outcome = await lease_path.hide(queue, ticket, until_ms)
     else:
         if outcome is Outcome.STALE and await lease_path.find_lease(queue, address) not in (None, ticket):
             raise ServiceUnavailable("The message was received again and again during this change. Try again.")

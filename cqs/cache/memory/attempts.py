@@ -132,7 +132,7 @@ class Attempts:
             else:
                 call.holder = call.newest if call.holder < invocation.attempt == call.newest else ATTEMPT_MAX
                 call.addresses, call.last_number = own, take.last_number
-                call.hidden_until_ms = take.taken_ms + request.visibility_ms
+                call.hidden_until_ms = request.compute_deadline_ms(take.taken_ms)
         return superseded
 
     def _touch(self, key: bytes, seen_ms: int) -> _Call:

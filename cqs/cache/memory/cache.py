@@ -126,14 +126,14 @@ class MemoryCache:
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         held, now_ms = self._shards.get(shard), self._clock.now_ms()
-        if request.invocations and (retry := request.retry):
+        if retry := request.retry if request.invocations else None:
             self._attempts.announce(retry, now_ms)
         if held is None:
             return Taken(received=[], residency=Residency.ABSENT)
-        if request.invocations:
-            taken = held.take_for_calls(request, self._attempts, now_ms)
-        else:
-            taken = held.take(request, now_ms)
+        taken = (retry and held.take_over(retry, request, self._attempts, now_ms)) or held.take(request, now_ms)
+        is_kept = request.invocations and taken.received
+        if is_kept and (superseded := self._attempts.keep(request, taken.received, held.ledger, now_ms)):
+            taken = replace(taken, superseded=tuple(superseded))
         is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
         return replace(taken, is_low=True) if is_low else taken
 

@@ -16,7 +16,7 @@ from cqs.sharding.shard import Shard
 class PoolShard(MemoryShard):
     """Extends `MemoryShard` with a pool's settings and limits. Operations that only pools have are on `ledger`."""
 
-    __slots__ = ("ledger",)
+    __slots__ = ()
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class PoolShard(MemoryShard):
         pool: Pool,
     ) -> None:
         super().__init__(shard, epoch, number, retention_ms, bodies, vesting)
-        self._ledger = self.ledger = PoolLedger(shard, number, retention_ms, bodies, vesting, pool)
+        self.ledger: PoolLedger = PoolLedger(shard, number, retention_ms, bodies, vesting, pool)
         self.pool_version = pool.version
 
     def configure(self, pool: Pool) -> None:

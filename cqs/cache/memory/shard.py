@@ -73,7 +73,7 @@ class MemoryShard:
     cache's time."""
 
     __slots__ = (
-        "_ledger", "_pops", "_replays", "_top", "epoch", "pool_version", "removed", "residency", "shard", "skips",
+        "_pops", "_replays", "_top", "epoch", "ledger", "pool_version", "removed", "residency", "shard", "skips",
     )  # fmt: skip
 
     def __init__(
@@ -85,7 +85,7 @@ class MemoryShard:
         self.residency = Residency.INITIALIZING
         self.removed: set[int] = set()
         """Addresses removed during the fill."""
-        self._ledger = Ledger(shard, number, retention_ms, bodies, vesting)
+        self.ledger = Ledger(shard, number, retention_ms, bodies, vesting)
         self._replays: Replays | None = None
         self.skips: Skips | None = None
         """The record of messages that are only in the store, or None if the cache holds the whole shard."""
@@ -97,12 +97,12 @@ class MemoryShard:
     @property
     def number(self) -> int:
         """The last receive number issued."""
-        return self._ledger.number
+        return self.ledger.number
 
     def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int, window: int, capacity: int | None) -> None:
         """Adds the entries that are neither known nor removed. Later takes use higher receive numbers than any of
         `entries` has."""
-        ledger = self._ledger
+        ledger = self.ledger
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
@@ -122,11 +122,11 @@ class MemoryShard:
 
     def count_grouped(self) -> int:
         """Counts the ready messages of a fair queue that have a group (`Window.grouped`)."""
-        order = self._ledger.order
+        order = self.ledger.order
         return order.count_grouped() if isinstance(order, StandardReadyQueue) else 0
 
     def _put_or_skip(self, entry: Entry, now_ms: int, window: int, capacity: int | None) -> None:
-        ledger, is_fifo, is_ready = self._ledger, self.shard.is_fifo, self.residency is Residency.READY
+        ledger, is_fifo, is_ready = self.ledger, self.shard.is_fifo, self.residency is Residency.READY
         is_needed = entry.sequence < self._top if is_fifo else entry.receive_number > 0
         is_behind = self.skips is not None and self.skips.is_behind and (is_ready or is_fifo)
         is_full = ledger.ready >= window or (capacity and entry.visible_ms > now_ms and ledger.delayed >= capacity)
@@ -161,19 +161,19 @@ class MemoryShard:
             return ()
         if rest is None and len(skips.pending) == skips.count:
             self.skips = None
-            self._ledger.check_at(NEVER_MS)
+            self.ledger.check_at(NEVER_MS)
             return skips.pending
         skips.end(rest)
-        self._ledger.check_at(now_ms + CHECK_MS)
+        self.ledger.check_at(now_ms + CHECK_MS)
         return ()
 
     @property
     def is_low(self) -> bool:
-        return self._ledger.ready < LOW_WATER
+        return self.ledger.ready < LOW_WATER
 
     def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
         """Adds a page of entries from the store, except known and removed ones."""
-        ledger = self._ledger
+        ledger = self.ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
         fresh = [entry for entry in self._exclude_removed(entries, removed) if entry.address not in ledger.entries]
@@ -191,13 +191,13 @@ class MemoryShard:
     def end_fill(self) -> None:
         """Makes the shard ready. Idempotent."""
         if self.residency is Residency.INITIALIZING:
-            self._ledger.order.end_fill()
-            self._ledger.settle()
+            self.ledger.order.end_fill()
+            self.ledger.settle()
             self.residency = Residency.READY
 
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
         """Puts the next ready messages in flight, or replays the answer to a repeated request."""
-        ledger = self._ledger
+        ledger = self.ledger
         if self._is_outdated(request):
             return Taken(received=[], is_outdated=True)
         ledger.set_retention(request.retention_ms)
@@ -205,7 +205,7 @@ class MemoryShard:
             repeated = self._replays.repeat(request, now_ms)
             if repeated:
                 return Taken(received=repeated, is_replay=True)
-        if not self._must_reveal(now_ms):
+        if not (ledger.delayed and self._must_reveal(now_ms)):
             return self._take_ready(request, now_ms)
         due: list[Entry] = []
         while len(due) < REVEALED_MAX and (entry := ledger.due.first()) and entry.visible_ms <= now_ms:
@@ -215,53 +215,68 @@ class MemoryShard:
         taken = self._take_ready(request, now_ms) if len(due) < REVEALED_MAX else Taken(received=[])
         return replace(taken, revealed=len(due))
 
-    def take_for_calls(self, request: TakeRequest, attempts: Attempts, now_ms: int) -> Taken:
-        """Takes for a request with invocations, and records what each gets."""
-        ledger, retry = self._ledger, request.retry
-        if retry and not self._is_outdated(request) and (held := self.find_held(retry, attempts, now_ms)):
-            taken = Taken(received=[ledger.renew(entry, now_ms + request.visibility_ms, now_ms) for entry in held])
-        else:
-            taken = self.take(request, now_ms)
-        if taken.received and (superseded := attempts.keep(request, taken.received, ledger, now_ms)):
-            return replace(taken, superseded=tuple(superseded))
-        return taken
+    def take_over(self, retry: Invocation, request: TakeRequest, attempts: Attempts, now_ms: int) -> Taken | None:
+        """Gives a retry the messages that an earlier attempt still holds, if there are any."""
+        if self._is_outdated(request) or not (held := self.find_held(retry, attempts, now_ms)):
+            return None
+        return Taken(received=[self.ledger.renew(entry, request.compute_deadline_ms(now_ms), now_ms) for entry in held])
 
     def find_held(self, retry: Invocation, attempts: Attempts, now_ms: int) -> list[Entry]:
         """Returns the messages that this retry would take over."""
-        return attempts.find_held(retry, self._ledger, now_ms) if self.residency is Residency.READY else []
+        return attempts.find_held(retry, self.ledger, now_ms) if self.residency is Residency.READY else []
 
     def _must_reveal(self, now_ms: int) -> bool:
-        if not (self.shard.is_fifo and self._ledger.delayed and self.residency is Residency.READY):
+        if not (self.shard.is_fifo and self.ledger.delayed and self.residency is Residency.READY):
             return False
-        first = self._ledger.due.first()
+        first = self.ledger.due.first()
         return first is not None and first.visible_ms <= now_ms
 
     def _take_ready(self, request: TakeRequest, now_ms: int) -> Taken:
-        ledger = self._ledger
+        ledger, order = self.ledger, self.ledger.order
         room = min(request.count_max, request.in_flight_max - ledger.in_flight)
         if self.residency is not Residency.READY or not ledger.ready or room <= 0:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
-        taken = self._take(request, room, now_ms)
+        received: list[Received] = []
+        dead: list[Received] = []
+        expired: list[int] = []
+        sent_max_ms = now_ms - request.retention_ms
+        until_ms = request.compute_deadline_ms(now_ms)
+        receive_count_max = request.receive_count_max or NEVER_MS
+        order.open_turn()
+        while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
+            entry = order.next(now_ms)
+            if entry is None:
+                break
+            if entry.sent_ms <= sent_max_ms:
+                expired.append(entry.address)
+                ledger.remove_next(entry)
+            elif entry.receive_count >= receive_count_max:
+                dead.append(ledger.lease(entry, now_ms + DEAD_LEASE_MS, now_ms))
+            else:
+                entry.receive_count += 1
+                entry.first_receive_ms = entry.first_receive_ms or now_ms
+                received.append(ledger.lease(entry, until_ms, now_ms))
+        order.close_turn()
         if request.visibility_ms <= 0:
-            self._make_visible([ledger.entries[received.address] for received in taken.received], now_ms)
-        elif request.request_id and taken.received:
+            self._make_visible([ledger.entries[one.address] for one in received], now_ms)
+        elif request.request_id and received:
             self._replays = self._replays or Replays(ledger)
-            self._replays.keep(request, taken.received, now_ms)
-        return taken
+            self._replays.keep(request, received, now_ms)
+        return Taken(received=received, dead=dead, expired=expired)
 
     def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
         return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
 
     def is_empty_for(self, request: TakeRequest, now_ms: int) -> bool:
         """Returns whether a take that is no replay would do and report nothing."""
-        ledger = self._ledger
+        ledger = self.ledger
         if self.residency is not Residency.READY or self._is_outdated(request) or (self.skips and not ledger.ready):
             return False
         return ledger.in_flight < request.in_flight_max and not (self._must_reveal(now_ms) or ledger.order.has_next())
 
     def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
         """Changes when the ticket's message becomes visible, if the ticket still has that right."""
-        ledger = self._ledger
+        ledger = self.ledger
         entry = ledger.entries.get(ticket.address)
         if entry is None:
             return Outcome.GONE
@@ -287,17 +302,17 @@ class MemoryShard:
     def adopt(self, leased: Entry, number: int, now_ms: int) -> Outcome:
         """Puts a message in flight under a lease that was given from the store, if its receive number is still
         `number`."""
-        entry = self._ledger.entries.get(leased.address)
+        entry = self.ledger.entries.get(leased.address)
         if entry is None:
             return Outcome.GONE
         if self.shard.is_fifo or entry.receive_number != number or entry.state is State.DELAYED:
             return Outcome.STALE
-        self._ledger.adopt(entry, leased, now_ms)
+        self.ledger.adopt(entry, leased, now_ms)
         return Outcome.DONE
 
     def fence(self, ticket: Ticket, hold_ms: int, now_ms: int) -> Outcome:
         """Checks that the ticket is a current lease, and makes it last at least `hold_ms` more."""
-        ledger = self._ledger
+        ledger = self.ledger
         entry = ledger.living(ticket, now_ms)
         if entry is None:
             return Outcome.STALE if ticket.address in ledger.entries else Outcome.GONE
@@ -309,16 +324,16 @@ class MemoryShard:
         """Undoes the receives of the tickets that are still current, and returns how many."""
         count = 0
         for ticket in reversed(tickets):
-            entry = self._ledger.living(ticket, now_ms)
+            entry = self.ledger.living(ticket, now_ms)
             if entry is not None:
-                self._ledger.undo(entry, now_ms)
+                self.ledger.undo(entry, now_ms)
                 count += 1
         return count
 
     def register_pop(self, tickets: Sequence[Ticket], now_ms: int) -> bool:
         """Records that a receive is about to delete these messages. Returns False if the shard is not ready or a lease
         is not current."""
-        living = self._ledger.living
+        living = self.ledger.living
         if self.residency is not Residency.READY or not all(living(ticket, now_ms) for ticket in tickets):
             return False
         if len(self._pops) % _POPS_SWEEP_EVERY + len(tickets) >= _POPS_SWEEP_EVERY:
@@ -328,19 +343,19 @@ class MemoryShard:
 
     def copy_pops(self, now_ms: int) -> list[Entry]:
         """Returns the entries of the messages that pops are deleting, without contents."""
-        return [replace(entry, message=None) for one in self._pops if (entry := self._ledger.living(one, now_ms))]
+        return [replace(entry, message=None) for one in self._pops if (entry := self.ledger.living(one, now_ms))]
 
     def restore_pops(self, entries: Sequence[Entry], now_ms: int) -> None:
         """Adds to a new shard what `copy_pops` returned for the one before it."""
         self._pops = tuple(Ticket(entry.address, entry.receive_number) for entry in entries)
-        self._ledger.add(entries, self._ledger.order.fill, now_ms)
+        self.ledger.add(entries, self.ledger.order.fill, now_ms)
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
-        return self._ledger.remove(addresses, now_ms)
+        return self.ledger.remove(addresses, now_ms)
 
     def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
         """Makes due messages ready and drops expired ones, up to `limit` in all."""
-        ledger = self._ledger
+        ledger = self.ledger
         ledger.set_retention(retention_ms)
         due: list[Entry] = []
         expired: list[int] = []
@@ -367,7 +382,7 @@ class MemoryShard:
 
     def redelay(self, delay_ms: int, now_ms: int) -> None:
         """Makes every delayed message visible `delay_ms` after it was sent."""
-        ledger = self._ledger
+        ledger = self.ledger
         delayed = [entry for entry in ledger.due.hidden() if entry.state is State.DELAYED]
         due: list[Entry] = []
         for entry in sorted(delayed, key=lambda entry: entry.address):
@@ -378,15 +393,15 @@ class MemoryShard:
         self._make_visible(due, now_ms)
 
     async def peek(self, state: State, after: int | None, limit: int) -> Page:
-        entries = self._ledger.entries
-        among = list(entries) if state is State.READY else [entry.address for entry in self._ledger.due.hidden()]
+        entries = self.ledger.entries
+        among = list(entries) if state is State.READY else [entry.address for entry in self.ledger.due.hidden()]
         return await page_of(entries, among, state, after, limit)
 
     def lookup(self, addresses: Sequence[int]) -> list[Entry | None]:
-        return [self._ledger.entries.get(address) for address in addresses]
+        return [self.ledger.entries.get(address) for address in addresses]
 
     def counts(self, now_ms: int) -> Counts:
-        ledger = self._ledger
+        ledger = self.ledger
         head = ledger.order.head()
         sample = chain((head, ledger.due.first()), islice(ledger.entries.values(), AGE_SAMPLE))
         return Counts(
@@ -401,7 +416,7 @@ class MemoryShard:
 
     def close(self) -> dict[int, Entry]:
         """Releases the shard's resources, and returns its entries for the caller to free (`Ledger.close`)."""
-        return self._ledger.close()
+        return self.ledger.close()
 
     def _is_outdated(self, request: TakeRequest) -> bool:
         return request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version
@@ -411,32 +426,7 @@ class MemoryShard:
             return entries
         return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
 
-    def _take(self, request: TakeRequest, room: int, now_ms: int) -> Taken:
-        ledger, order = self._ledger, self._ledger.order
-        received: list[Received] = []
-        dead: list[Received] = []
-        expired: list[int] = []
-        sent_max_ms = now_ms - request.retention_ms
-        until_ms = now_ms + request.visibility_ms
-        receive_count_max = request.receive_count_max or NEVER_MS
-        order.open_turn()
-        while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
-            entry = order.next(now_ms)
-            if entry is None:
-                break
-            if entry.sent_ms <= sent_max_ms:
-                expired.append(entry.address)
-                ledger.remove_next(entry)
-            elif entry.receive_count >= receive_count_max:
-                dead.append(ledger.lease(entry, now_ms + DEAD_LEASE_MS, now_ms))
-            else:
-                entry.receive_count += 1
-                entry.first_receive_ms = entry.first_receive_ms or now_ms
-                received.append(ledger.lease(entry, until_ms, now_ms))
-        order.close_turn()
-        return Taken(received=received, dead=dead, expired=expired)
-
     def _make_visible(self, entries: Sequence[Entry], now_ms: int) -> None:
         for entry in entries:
-            self._ledger.unhide(entry, now_ms)
-        self._ledger.enqueue(entries, now_ms)
+            self.ledger.unhide(entry, now_ms)
+        self.ledger.enqueue(entries, now_ms)

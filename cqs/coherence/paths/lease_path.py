@@ -123,7 +123,7 @@ class LeasePath(Mechanism):
         return outcome
 
     async def _prepare_lease(self) -> None:
-        if self.deadlines.is_outdated():
+        if self.deadlines.guard.look():
             await self.deadlines.correct()
         self.deadlines.has_new_leases = True
 

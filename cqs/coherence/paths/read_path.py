@@ -72,7 +72,7 @@ class ReadPath(Mechanism):
         the store may be given up for the cache. That happens only once, since a cache that looks ready may refuse every
         take. Raises Deposed on a node that may not serve."""
         self.cluster.membership.check_serving()
-        if self.deadlines.is_outdated():
+        if self.deadlines.guard.look():
             await self.deadlines.correct()
         shard = shard_of(queue)
         is_usable = shard not in self.marks.dirty

@@ -57,7 +57,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Ticket
+from cqs.cache.interface import Entry, Outcome, Received, Residency, State, TakeRequest, Ticket
 from cqs.coherence.entries import to_leases, to_released_lease
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
@@ -101,7 +101,7 @@ class Fallback(Mechanism):
         super().__post_init__()
         self.hints = Hints()
 
-    async def take(self, queue: Queue, count_max: int, visibility_ms: int, may_give_up: bool) -> Held | None:
+    async def take(self, queue: Queue, request: TakeRequest, may_give_up: bool) -> Held | None:
         """Takes up to `count_max` messages from the store, hidden from every node that reads leases there. After an
         error none stays hidden. With `may_give_up`, returns None if the cache is ready before the messages are
         chosen."""
@@ -111,13 +111,13 @@ class Fallback(Mechanism):
         epoch = self.epochs.observe(shard)
         began_ms, is_lost = self.clock.now_ms(), shard in self.marks or self.faults.has_seen(queue)
         hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
-        with self.hints.taking(shard, count_max), self.leases.writing(shard):
+        with self.hints.taking(shard, request.count_max), self.leases.writing(shard):
             others = sum(node.is_open for node in self.cluster.membership.others)
             k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
             held: Held = []
             leased: Held = []
             try:
-                choosing = self._choose_some(queue, k, count_max, visibility_ms, held)
+                choosing = self._choose_some(queue, k, request, held)
                 if not may_give_up:
                     await choosing
                 elif not await run_until(choosing, partial(self._is_cache_ready, shard), CACHE_POLL_S):
@@ -128,7 +128,7 @@ class Fallback(Mechanism):
                 held = leased = await self._filter_free(queue, held)
                 if held:
                     await self.store.lease(queue, to_leases(held))
-                if not visibility_ms:
+                if not request.visibility_ms:
                     return held
                 if held and others:
                     await self._wait_for_rivals(began_s)
@@ -136,7 +136,7 @@ class Fallback(Mechanism):
                 await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
             except BaseException:
                 self.leases.discard(shard, [one.address for one in held])
-                if visibility_ms:
+                if request.visibility_ms:
                     self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
                 raise
             finally:
@@ -179,15 +179,15 @@ class Fallback(Mechanism):
             return shard not in self.marks.dirty and (await self.cache.state(shard)).residency is Residency.READY
         return False
 
-    async def _choose_some(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> None:
+    async def _choose_some(self, queue: Queue, k: int | None, request: TakeRequest, held: Held) -> None:
         for _ in range(CHOICES_MAX):
-            if not await self._choose(queue, k, count_max, visibility_ms, held) or held:
+            if not await self._choose(queue, k, request, held) or held:
                 return
 
-    async def _choose(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> bool:
+    async def _choose(self, queue: Queue, k: int | None, request: TakeRequest, held: Held) -> bool:
         """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each
         row, this node's rows first. Returns whether any seemed free."""
-        shard = shard_of(queue)
+        shard, count_max = shard_of(queue), request.count_max
         rows = await self.row_heads.list_occupied(queue)
         if k is not None:
             ahead = max(READ_AHEAD * count_max, self.hints.count_wanted(shard) + count_max)
@@ -195,14 +195,14 @@ class Fallback(Mechanism):
             ours = self.leases.get_active(shard, self.clock.now_ms())  # may have grown while the rows were read
             free = [one for one in oldest if one.address not in ours]
             picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.shared.rng)]
-            await self._hold(queue, picked, visibility_ms, held)
+            await self._hold(queue, picked, request, held)
             return bool(picked)
         self.shared.rng.shuffle(rows)
         is_any_free, end_s = False, self.clock.monotonic_s() + CHOOSE_S
         for row in self.sort_own_rows_first(queue, rows):
             hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
             free = (await self.row_heads.read(queue, row, min(HEAD_MAX, READ_AHEAD * count_max + hidden))).free
-            await self._hold(queue, free[: count_max - len(held)], visibility_ms, held)
+            await self._hold(queue, free[: count_max - len(held)], request, held)
             is_any_free |= bool(free)
             if len(held) >= count_max or (held and self.clock.monotonic_s() >= end_s):
                 break
@@ -217,15 +217,15 @@ class Fallback(Mechanism):
         ring, me = Ring(dict.fromkeys(nodes, 1.0)), self.cluster.name
         return sorted(rows, key=lambda row: ring.owner(b"%d/%d" % (queue.storage_id, row)) != me)
 
-    async def _hold(self, queue: Queue, free: list[Stored], visibility_ms: int, held: Held) -> None:
+    async def _hold(self, queue: Queue, free: list[Stored], request: TakeRequest, held: Held) -> None:
         """Adds these messages to `held`, unless they were deleted meanwhile. Nothing may be awaited between checking
         what this node holds and this call."""
         if not free:
             return
         shard, now_ms = shard_of(queue), self.clock.now_ms()
-        new = [self._build_received(one, now_ms, visibility_ms) for one in free]
+        new = [self._build_received(one, now_ms, request) for one in free]
         held += new
-        if visibility_ms:
+        if request.visibility_ms:
             for given in to_leases(new):
                 self.leases.add(shard, given)
         read = {message.address: message for message in await self.store.read(queue, [one.address for one in new])}
@@ -289,7 +289,7 @@ class Fallback(Mechanism):
         ]
         return self._keep_ours(queue, held, numbers)
 
-    def _build_received(self, message: Stored, now_ms: int, visibility_ms: int) -> Received:
+    def _build_received(self, message: Stored, now_ms: int, request: TakeRequest) -> Received:
         last = message.lease
         return Received(
             address=message.address,
@@ -301,7 +301,7 @@ class Fallback(Mechanism):
             first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
             receive_number=self.leases.next_number(now_ms, self.shared.rng, last.receive_number if last else 0),
             received_ms=now_ms,
-            hidden_until_ms=now_ms + visibility_ms,
+            hidden_until_ms=request.compute_deadline_ms(now_ms),
         )
 
 

@@ -89,4 +89,4 @@ class WithoutCache(Mechanism):
             return []
         if not await self.registry_sync.is_current(queue):
             return []
-        return await self.fallback.take(queue, request.count_max, request.visibility_ms, may_give_up)
+        return await self.fallback.take(queue, request, may_give_up)

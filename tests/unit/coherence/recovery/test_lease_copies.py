@@ -13,6 +13,7 @@ from tests.cluster import two_nodes
 from tests.engine import make_bench
 
 HOUR_MS = 3_600_000
+ONE = TakeRequest(count_max=1, visibility_ms=HOUR_MS, retention_ms=HOUR_MS)
 
 
 def jitter(target, names, rng):
@@ -38,7 +39,7 @@ async def yield_some(rng, turns_max):
 
 async def take_from_store(node, queue, rng):
     await yield_some(rng, 20)
-    return await node.engine.coherence.fallback.take(queue, 1, HOUR_MS, may_give_up=False)
+    return await node.engine.coherence.fallback.take(queue, ONE, may_give_up=False)
 
 
 async def receive(node, queue, rng):
@@ -73,7 +74,7 @@ async def test_a_receive_that_gives_way_to_a_lost_take_leaves_no_lease_behind():
     request = TakeRequest(count_max=1, visibility_ms=HOUR_MS, retention_ms=HOUR_MS, in_flight_max=10)
     (lost,) = (await town.cache.take(shard_of(queue), request)).received
 
-    assert await a.engine.coherence.fallback.take(queue, 1, HOUR_MS, may_give_up=False) == []
+    assert await a.engine.coherence.fallback.take(queue, ONE, may_give_up=False) == []
     await town.cache.give_back(shard_of(queue), [lost.ticket])
 
     assert [one.received.receive_count for one in await b.receive(queue)] == [1]
@@ -125,7 +126,7 @@ async def test_a_receive_from_a_lost_cache_gives_way_to_a_slow_one_from_the_stor
     )
     await town.cache.drop(shard_of(queue))
     town.clock.advance_ms(10)
-    second, resume_second = await start_until(slow_call, coherence.fallback.take(queue, 1, HOUR_MS, may_give_up=False))
+    second, resume_second = await start_until(slow_call, coherence.fallback.take(queue, ONE, may_give_up=False))
 
     resume_first.set()
     got = await first
