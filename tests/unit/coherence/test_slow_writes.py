@@ -6,14 +6,13 @@ import pytest
 
 from cqs.coherence.intents import SLOW_MS, Intents
 from cqs.events import Found, Write
-from cqs.store.scans import StoreScans
 from tests.engine import make_bench
 
 
 @pytest.mark.parametrize("is_slow", [False, True])
 async def test_only_a_slow_expiry_leaves_its_intent(is_slow):
     bench, log = await make_bench(), Mock()
-    intents = Intents(log, bench.clock, bench.store, StoreScans(), is_local=False)
+    intents = Intents(bench.engine.coherence.intents.shared, log, None)
     opened = intents.begin(Write.EXPIRE, [(await bench.create("orders"), [1])])
     bench.clock.advance_ms(SLOW_MS + is_slow)
 
