@@ -106,7 +106,7 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
         app = HttpServer(Site(dispatcher, build_mounts=lambda: asyncio.sleep(0, mounts)))
         sockets = open_sockets(config.listening, is_checked=False)
         await app.start(sockets)
-        loops = [asyncio.create_task(loop) for loop in build_loops(engine)]
+        loops = [loop.start() for loop in build_loops(engine)]
         redis_pids = [cache.spawned.pid] if cache.spawned is not None else []
         pids = {"server": [os.getpid()], "Redis": redis_pids, "Cassandra": database_pids}
         try:

@@ -68,8 +68,7 @@ from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
 from cqs.service import revisibility
-from cqs.service.datacenters import reconciliation
-from cqs.service.datacenters.identities import reload_identities
+from cqs.service.datacenters import identities, reconciliation
 from cqs.service.engine import Engine
 from cqs.service.moves import runner as move_runner
 from cqs.service.shards import autoscaler
@@ -83,8 +82,9 @@ from cqs.store.election import Election, StandbyHealth
 from cqs.util.aio import wait_for_any
 from cqs.util.disclosure import Refusal
 from cqs.util.failures import Failures, find_failures
+from cqs.util.loops import Loop
 from cqs.util.resolver import RESOLVER
-from cqs.util.tasks import Loop, keep_running
+from cqs.util.tasks import keep_running
 
 if TYPE_CHECKING:
     from cqs.runtime.gateway import Gateway
@@ -190,22 +190,20 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
     return code
 
 
-def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
-    """Returns the engine's background loops; they run for ever."""
-    loops: list[Loop] = [
-        partial(heartbeat.run, engine),
-        partial(heartbeat.run_work, engine),
-        partial(revisibility.run, engine),
-        partial(move_runner.run, engine),
-        partial(reconciliation.run, engine),
-        partial(reload_identities, engine),
-        partial(shard_drain.run, engine),
-        partial(kept.run, engine),
-        partial(autoscaler.run, engine),
-        partial(statistics.run, engine),
+def build_loops(engine: Engine) -> list[Loop]:
+    """Returns the engine's background loops."""
+    return [
+        *heartbeat.build_loops(engine),
+        revisibility.build_loop(engine),
+        move_runner.build_loop(engine),
+        reconciliation.build_loop(engine),
+        identities.build_loop(engine),
+        shard_drain.build_loop(engine),
+        kept.build_loop(engine),
+        autoscaler.build_loop(engine),
+        *statistics.build_loops(engine),
+        *engine.coherence.build_loops(),
     ]
-    core = [loop.run() for loop in engine.coherence.build_loops()]
-    return [*(keep_running(engine.clock, loop, engine.background.failures) for loop in loops), *core]
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,22 +263,18 @@ class _Server:
         """Returns the background loops; they run for ever."""
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
-        post: Loop = partial(assignment.run, SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
-        refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, post, self.reloader.run)]
+        post = assignment.build_loop(SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
+        refresh = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.reloader.run)]
         own.append(self.readiness.build_loop().run())
-        own += [
-            keep_running(SystemClock(), loop) for loop in (self.secrets.run, self.keys.run, *self.backend.list_loops())
-        ]
-        own.append(keep_running(self.engine.clock, self.runs.run, self.engine.background.failures))
+        own += [keep_running(SystemClock(), loop) for loop in (self.keys.run, *self.backend.list_loops())]
+        own += [loop.run() for loop in (post, self.secrets.build_loop(), self.runs.build_loop())]
         if self.journal is not None:
-            own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
-            census = CensusRecorder(self.engine, self.journal)
-            own.append(keep_running(self.engine.clock, census.run, self.engine.background.failures))
+            own += [one(self.engine, self.journal).build_loop().run() for one in (OldestRecorder, CensusRecorder)]
             own.append(self.engine.coherence.faults.build_loop(self.backend.poll_failure).run())
         if settler := self.engine.coherence.intents.settler:
             own.append(settler.build_loop().run())
-        return [*build_loops(self.engine), *own]
+        return [*(loop.run() for loop in build_loops(self.engine)), *own]
 
 
 async def serve(

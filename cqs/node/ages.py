@@ -31,7 +31,8 @@ from cqs.queue import Queue
 from cqs.service.counts import add_counts, complete_age, count_entries
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate, report_progress
+from cqs.util.loops import Loop, Pause
 
 PERIOD_MS = 30_000
 """The pause between rounds. Younger messages are left to the cache: most would be gone long before the next round."""
@@ -66,18 +67,17 @@ class AgeFinder:
         self._searches: dict[int, _Search] = {}
         """The state of each shard's search, by storage id."""
 
-    async def run(self) -> None:
-        """Makes a round every PERIOD_MS, for ever. In a large cluster, most nodes pause for longer, as they do between
-        counts."""
-        cluster = self._engine.cluster
-        while True:
-            is_reporting = self._engine.metrics.is_leader() or cluster.maintenance.is_held
-            await self._engine.clock.sleep(
-                PERIOD_MS / 1_000 * (1 if is_reporting else cluster.membership.roster.stride)
-            )
-            await self.step()
+    def build_loop(self) -> Loop:
+        effect, clock = "The metrics may understate the age of the oldest messages.", self._engine.clock
+        return Loop("ages", effect, self.step, PERIOD_MS / 1_000, clock, first_s=self._choose_pause_s())
 
-    async def step(self) -> None:
+    def _choose_pause_s(self) -> float:
+        """In a large cluster, most nodes pause for longer than PERIOD_MS, as they do between counts."""
+        cluster = self._engine.cluster
+        is_reporting = self._engine.metrics.is_leader() or cluster.maintenance.is_held
+        return PERIOD_MS / 1_000 * (1 if is_reporting else cluster.membership.roster.stride)
+
+    async def step(self) -> Pause:
         """Makes one round over the queues that may hold messages."""
         engine, clock = self._engine, self._engine.clock
         uids = {one.uid for one in engine.coherence.activity.list_active()}
@@ -90,15 +90,16 @@ class AgeFinder:
                 own, began_s = [(shard, next(summaries)) for shard in queue.list_readable()], clock.monotonic_s()
                 if unsure := [shard.storage_id for shard, summary in own if not (summary and summary.is_age_exact)]:
                     searched.update(unsure)
-                    try:
+                    with isolate(queue.arn, retry_s=4 * self._choose_pause_s()):
                         await self._update(queue, own)
-                    except Exception as error:
-                        report_failure(error, queue.name)
+                    report_progress(PERIOD_MS / 1_000)
                     await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), PERIOD_MS / 1_000))
+            report_progress()
             await clock.sleep(0)
         for storage_id in self._searches.keys() - searched:
             del self._searches[storage_id]
             engine.metrics.depths.stored_oldest_ms.pop(storage_id, None)
+        return Pause(self._choose_pause_s())
 
     async def _survey(self, shards: Sequence[Queue]) -> Sequence[ShardSummary | None]:
         with suppress(CacheUnavailable):

@@ -26,6 +26,7 @@ from cqs.errors import CacheUnavailable, CannotStart, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
+from cqs.util.failures import report_progress
 
 POLL_MS = 200
 READ_S_MAX = 45.0
@@ -119,6 +120,7 @@ async def _drop_shards(engine: Engine) -> None:
         batch = queues[start : start + SURVEYED_MAX]
         await _note_backlogs(engine, batch)
         await asyncio.gather(*map(drop, batch))
+        report_progress()
         if engine.clock.monotonic_s() - beat_s >= HEARTBEAT_MS / 1_000:
             beat_s = engine.clock.monotonic_s()
             await engine.cluster.membership.send_heartbeat()

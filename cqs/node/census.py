@@ -31,7 +31,8 @@ from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.coordination import PERIOD_MS as MARK_MS
-from cqs.util.failures import report_failure, report_success
+from cqs.util.failures import report_failure, report_progress, report_success
+from cqs.util.loops import DONE, Loop, Pause
 
 LOOK_S = 1.0
 ROUND_MESSAGES, ROUND_S = 100_000, 30.0
@@ -45,6 +46,8 @@ AFTER_GAP_S = 45.0
 """Where clocks may differ, a census is repeated after this time, so that it is later than a gap by every clock."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its shard is counted before."""
+_ROUND = "round"
+"""The subject of a round's failure, which the looks between two rounds must not clear."""
 _log = structlog.get_logger("cqs.journal")
 
 
@@ -71,23 +74,31 @@ class CensusRecorder:
         self._round = 0
         self._problem = ""
 
-    async def run(self) -> None:
-        """Runs for ever: a round for each journal file, at least one in PERIOD_MS, and one soon after a gap ends."""
-        clock, due_s = self._engine.clock, 0.0
-        while self._engine.cluster.homes is None:
-            dropped, was_counting = self._journal.dropped, self._is_counting
-            await clock.sleep(LOOK_S)
-            is_urgent = (self._journal.dropped == dropped and self._notice_gap()) or self._is_counting != was_counting
+    def build_loop(self) -> Loop:
+        """Returns a loop that makes a round for each journal file, at least one in PERIOD_MS, and one soon after a gap
+        ends."""
+        clock, journal = self._engine.clock, self._journal
+        due_s, dropped, was_counting = 0.0, journal.dropped, self._is_counting
+
+        async def look() -> Pause | None:
+            nonlocal due_s, dropped, was_counting
+            if self._engine.cluster.homes is not None:
+                return DONE
+            is_urgent = (journal.dropped == dropped and self._notice_gap()) or self._is_counting != was_counting
             if is_urgent or clock.monotonic_s() >= due_s:
-                due_s = clock.monotonic_s() + min(PERIOD_MS, self._journal.file_age_ms) / 1_000
+                due_s = clock.monotonic_s() + min(PERIOD_MS, journal.file_age_ms) / 1_000
                 await self.step()
+            dropped, was_counting = journal.dropped, self._is_counting
+            return None
+
+        return Loop("census", "An audit can't tell lost messages from waiting ones.", look, LOOK_S, clock)
 
     async def step(self) -> None:
         """Makes one round. A shard that can't be read gets no record, and holds back the time until which all are
         counted. Never raises."""
         if not self._is_counting:
             self._journal.take_sent_to()
-            report_success()
+            report_success(_ROUND)
             for storage_id in self._shards:
                 report_success(storage_id)
             self._shards, self._unseen, self._watched_ms = {}, {}, 0
@@ -97,9 +108,9 @@ class CensusRecorder:
         counted_ms = 0
         try:
             counted_ms = await self._make_round()
-            report_success()
+            report_success(_ROUND)
         except Exception as error:
-            self._report(error)
+            self._problem = report_failure(error, _ROUND, retry_s=RETRY_S)
         self._journal.record_counted(counted_ms or NOTHING_COUNTED_MS)
         if self._problem:
             _log.warning("census_not_recorded", reason=self._problem)
@@ -198,6 +209,7 @@ class CensusRecorder:
             messages += (count := await self._count(storage_id))
             if may_go_on and count and storage_id in self._shards and self._shards[storage_id].is_in_pass:
                 waiting.append(storage_id)
+            report_progress(ROUND_S)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), ROUND_S))
 
     async def _count(self, storage_id: int) -> int:
@@ -209,14 +221,9 @@ class CensusRecorder:
             report_success(storage_id)
             is_done = shard is None or census.is_idle
         except Exception as error:
-            self._report(error, storage_id)
+            self._problem = report_failure(error, storage_id, retry_s=RETRY_S)
             is_done = False
         del self._shards[storage_id]
         if not is_done:
             self._shards[storage_id] = census
         return count
-
-    def _report(self, error: Exception, storage_id: int | str = "") -> None:
-        """Counts a failure for the node's health, unless that already shows an outage of the store."""
-        outage = self._engine.cluster.membership.store_problem
-        self._problem = outage or report_failure(error, storage_id, retry_s=RETRY_S)

@@ -19,45 +19,55 @@ from cqs.errors import CqsError
 from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
-from cqs.util.failures import report_failure, report_success
+from cqs.util.failures import report_failure
+from cqs.util.loops import Loop, Pause
 
 UNSETTLED_MS = 250
 _log = structlog.get_logger("cqs.heartbeat")
 
 
-async def run(engine: Engine) -> None:
-    """Sends heartbeats for ever, faster while shards are moving; returns at once on a standalone node. A slow heartbeat
-    shortens the pause, since its lease must last until the next one has ended."""
-    is_failing = False
-    while not engine.cluster.is_standalone:
-        began_s = engine.clock.monotonic_s()
+def build_loops(engine: Engine) -> list[Loop]:
+    """Returns both loops, or none on a standalone node."""
+    if engine.cluster.is_standalone:
+        return []
+    turns, clock, period_s = _Turns(engine), engine.clock, HEARTBEAT_MS / 1_000
+    return [
+        Loop("heartbeat", "Other nodes may take this node for dead.", turns.beat, period_s, clock, first_s=0),
+        Loop("cluster work", "This node misses the changes of other nodes.", turns.work, period_s, clock, first_s=0),
+    ]
+
+
+class _Turns:
+    """Runs the steps of both loops, whose pace no failure of the store may change."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._is_beat_failing, self._is_work_failing = engine, False, False
+
+    async def beat(self) -> Pause:
+        """Beats faster while shards are moving. A slow heartbeat shortens the pause, since its lease must last until
+        the next one has ended."""
+        engine, began_s = self._engine, self._engine.clock.monotonic_s()
         try:
             await beat(engine)
-            is_failing = False
+            self._is_beat_failing = False
         except CqsError as error:
-            if not is_failing:
-                _log.warning("cluster_out_of_reach", reason=str(error))
-            is_failing = True
-        is_calm = is_failing or engine.cluster.membership.is_settled
+            reason = report_failure(error)
+            if not self._is_beat_failing:
+                _log.warning("cluster_out_of_reach", reason=reason)
+            self._is_beat_failing = True
+        is_calm = self._is_beat_failing or engine.cluster.membership.is_settled
         period_s = (HEARTBEAT_MS if is_calm else UNSETTLED_MS) / 1_000
-        await engine.clock.sleep(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
+        return Pause(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
 
-
-async def run_work(engine: Engine) -> None:
-    """Works for ever, once per heartbeat; returns at once on a standalone node."""
-    is_failing = False
-    while not engine.cluster.is_standalone:
+    async def work(self) -> None:
         try:
-            await work(engine)
-            report_success()
-            is_failing = False
+            await work(self._engine)
+            self._is_work_failing = False
         except CqsError as error:
-            if not engine.cluster.membership.store_problem:
-                reason = report_failure(error)
-                if not is_failing:
-                    _log.warning("cluster_work_postponed", reason=reason)
-            is_failing = True
-        await engine.clock.sleep(HEARTBEAT_MS / 1_000)
+            reason = report_failure(error)
+            if not (self._is_work_failing or self._engine.cluster.membership.store_problem):
+                _log.warning("cluster_work_postponed", reason=reason)
+            self._is_work_failing = True
 
 
 async def step(engine: Engine) -> None:

@@ -15,13 +15,14 @@ from heapq import nlargest
 
 from cqs.cache.interface import Backlog, Residency
 from cqs.cluster.home_status import served_elsewhere
-from cqs.errors import CqsError
 from cqs.metrics.tenants import Ranking
 from cqs.pool import Selection
 from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
 from cqs.service.pools.zones import PAGE_MAX, select_shards
 from cqs.sharding.shard import shard_of
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 
 ROUND_S = 15.0
 TENANTS_MAX = 10
@@ -30,12 +31,14 @@ PAUSE_FACTOR, PAUSE_S_MAX = 9, 0.1
 """The pause after a page, as a multiple of the time that the page took, and the longest pause."""
 
 
-async def run(engine: Engine, is_reporting: Callable[[], bool]) -> None:
-    """Runs for ever, and ranks while this node is the one that reports the contents of queues."""
-    while True:
-        await engine.clock.sleep(ROUND_S)
+def build_loop(engine: Engine, is_reporting: Callable[[], bool]) -> Loop:
+    """Returns a loop that ranks while this node is the one that reports the contents of queues."""
+
+    async def step() -> None:
         if is_reporting():
             await rank_all(engine)
+
+    return Loop("largest tenants", "The metrics do not show the largest tenants.", step, ROUND_S, engine.clock)
 
 
 async def rank_all(engine: Engine) -> None:
@@ -46,10 +49,10 @@ async def rank_all(engine: Engine) -> None:
     rankings = metrics.rankings = {uid: one for uid, one in metrics.rankings.items() if uid in pools}
     busy = sum(1 for depth in map(metrics.depths.get, pools) if depth is not None and depth.counts.ready)
     for uid, pool in pools.items():
-        try:
+        with isolate(pool.arn):
             rankings[uid] = await _rank(engine, pool, rankings.get(uid, Ranking()), PAGES_MAX // max(1, busy))
-        except CqsError:
-            rankings.pop(uid, None)
+            continue
+        rankings.pop(uid, None)
 
 
 async def _rank(engine: Engine, pool: Queue, last: Ranking, pages: int) -> Ranking:

@@ -33,7 +33,8 @@ from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.interface import LATE_MS_MAX
-from cqs.util.failures import report_failure
+from cqs.util.failures import report_failure, report_progress
+from cqs.util.loops import Loop
 
 PERIOD_MS = 60_000
 PAUSE_S, PAUSE_FACTOR = 0.01, 9
@@ -72,13 +73,12 @@ class OldestRecorder:
         if not engine.cluster.is_standalone:
             self._behind_ms = LATE_MS_MAX + SKEW_MS_MAX
 
-    async def run(self) -> None:
-        """Runs for ever: a round for each journal file, and at least one in PERIOD_MS."""
+    def build_loop(self) -> Loop:
+        """Returns a loop that makes a round for each journal file, and at least one in PERIOD_MS."""
         if self._engine.cluster.homes is not None:
             _log.warning("oldest_not_recorded", reason="with several data centres only the batch audit finds a loss")
-        while True:
-            await self._engine.clock.sleep(min(PERIOD_MS, self._journal.file_age_ms) / 1_000)
-            await self.step()
+        period_s = min(PERIOD_MS, self._journal.file_age_ms) / 1_000
+        return Loop("oldest", "The streaming audit may find a loss late.", self.step, period_s, self._engine.clock)
 
     async def step(self) -> None:
         """Records the oldest message of each queue that is due, and then of all together. A queue that can't be read
@@ -96,7 +96,8 @@ class OldestRecorder:
                 if batch and cluster.maintenance.is_held:
                     await self._record(batch)
             except Exception as error:
-                problem = report_failure(error)
+                problem = report_failure(error, retry_s=PASS_MS / 1_000)
+            report_progress(PERIOD_MS / 1_000)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), PERIOD_MS / 1_000))
         if problem:
             _log.warning("oldest_not_recorded", reason=problem)
@@ -161,6 +162,7 @@ class OldestRecorder:
         for number, known in enumerate(filter(None, map(registry.of_uid, uids))):
             if number % QUEUES_AT_ONCE == 0:
                 await asyncio.sleep(0)
+            report_progress()
             current = await self._engine.coherence.registry_sync.read_current(known.key)
             if current is not None and current.uid == known.uid:
                 queues.append(current)

@@ -32,7 +32,7 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.journal.journal import Journal
 from cqs.store.coordination import Node
 from cqs.store.interface import Store
-from cqs.util.failures import report_failure, report_success
+from cqs.util.loops import DONE, Loop, Pause
 
 LOOK_S = 1
 """How often the heartbeats are compared with the record, both in memory."""
@@ -78,24 +78,26 @@ class RunRecorder:
             journal.run = self._me.id
 
     async def begin(self) -> None:
-        """Adds this server's run to the record, or leaves that to `run` if the store fails or is slow."""
+        """Adds this server's run to the record, or leaves that to the loop if the store fails or is slow."""
         with suppress(CqsError, TimeoutError):
             async with asyncio.timeout(_WAIT_S):
                 await self.step()
         if self._runs is None:
             self._write_runs([self._me])
 
-    async def run(self) -> None:
-        """Keeps the record up to date until it is cancelled; returns if there is neither a journal nor a record."""
-        while self._runs != {}:
-            is_calm = self._cluster.is_standalone and self._runs
-            await self._clock.sleep(RENEW_MS / 1_000 if is_calm else LOOK_S)
-            try:
-                await self.step()
-                report_success()
-            except CqsError as error:
-                if not self._cluster.membership.store_problem:
-                    report_failure(error)
+    def build_loop(self) -> Loop:
+        """Returns the loop that keeps the record up to date. It ends if there is neither a journal nor a record."""
+        effect = "An audit may overlook a server whose journal is missing."
+        return Loop("runs", effect, self._take_turn, LOOK_S, self._clock, first_s=self._choose_pause_s())
+
+    async def _take_turn(self) -> Pause:
+        if self._runs == {}:
+            return DONE
+        await self.step()
+        return Pause(self._choose_pause_s())
+
+    def _choose_pause_s(self) -> float:
+        return RENEW_MS / 1_000 if self._cluster.is_standalone and self._runs else LOOK_S
 
     async def end(self) -> None:
         """Notes that this server does nothing more. If that fails, another one will end the run."""

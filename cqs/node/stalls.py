@@ -29,7 +29,8 @@ from cqs.pool import Pool, tenant_of
 from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 
 STALL_S = 30.0
 """How long a deliverable message must go undelivered before its queue counts as stalled. This is longer than a receive
@@ -46,11 +47,12 @@ PAUSE_FACTOR = 9
 _log = structlog.get_logger("cqs.stalls")
 
 
-async def run(engine: Engine) -> None:
-    """Runs for ever, and logs when a stall begins and ends."""
+def build_loop(engine: Engine) -> Loop:
+    """Returns the loop, which logs when a stall begins and ends."""
     before: set[QueueName] = set()
-    while True:
-        await engine.clock.sleep(CHECK_S)
+
+    async def check() -> None:
+        nonlocal before
         await step(engine)
         stalled = set(engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()))
         for name in stalled - before:
@@ -58,6 +60,8 @@ async def run(engine: Engine) -> None:
         for name in before - stalled:
             _log.info("queue_stall_over", account=name.account, queue=name.name)
         before = stalled
+
+    return Loop("stalls", "Stalled queues are not detected.", check, CHECK_S, engine.clock)
 
 
 async def step(engine: Engine) -> None:
@@ -75,15 +79,14 @@ async def step(engine: Engine) -> None:
                     continue
             began_s = unserved.checked_s = clock.monotonic_s()
             unserved.is_checked = True
-            try:
-                await _check(engine, queue, unserved)
-                unserved.unreadable_s = None
-            except StoreUnavailable:
-                is_empty = is_calm and not any(summary and summary.counts.in_flight for summary in own)
-                is_damaged = queue.key in engine.coherence.damaged.count()
-                _note_unreadable(unserved, began_s, is_empty=is_empty and not is_damaged)
-            except Exception as error:
-                report_failure(error, queue.name)
+            with isolate(queue.arn, retry_s=2 * RECHECK_S):
+                try:
+                    await _check(engine, queue, unserved)
+                    unserved.unreadable_s = None
+                except StoreUnavailable:  # It is reported as a stall.
+                    is_empty = is_calm and not any(summary and summary.counts.in_flight for summary in own)
+                    is_damaged = queue.key in engine.coherence.damaged.count()
+                    _note_unreadable(unserved, began_s, is_empty=is_empty and not is_damaged)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
 
 

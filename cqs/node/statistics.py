@@ -50,6 +50,8 @@ from cqs.service.shards import status as shard_status
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.topic import INTERNAL_ACCOUNTS
+from cqs.util.failures import report_failure
+from cqs.util.loops import Loop, Pause
 
 PAUSED_SERIES_MAX = 20
 SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
@@ -82,19 +84,17 @@ def compute_totals(engine: Engine) -> Totals:
     return Totals(len(engine.registry) - len(hidden), engine.metrics.depths.totals(without=hidden), waiting)
 
 
-async def run(engine: Engine) -> None:
-    """Runs for ever: takes a sample every SAMPLE_S, the first one at once. In between, it measures the event loop's
-    lag, looks for stalled queues and old messages, counts kept copies and ranks tenants."""
-    async with asyncio.TaskGroup() as group:
-        for loop in (_measure_lag, stalls.run, kept_counts.run):
-            group.create_task(loop(engine))
-        group.create_task(largest_tenants.run(engine, lambda: _reports_depths(engine)))
-        group.create_task(AgeFinder(engine, partial(depth_of, engine)).run())
-        sampler, spread_s = Sampler(engine), 0.0
-        while True:
-            await sampler.sample(spread_s)
-            spread_s = SPREAD_S
-            await engine.clock.sleep(SAMPLE_S - engine.clock.now_ms() / 1_000 % SAMPLE_S)
+def build_loops(engine: Engine) -> list[Loop]:
+    """Returns the loops that take samples, measure the event loop's lag, look for stalled queues and old messages,
+    count kept copies and rank tenants."""
+    return [
+        Sampler(engine).build_loop(),
+        _build_lag_probe(engine),
+        stalls.build_loop(engine),
+        kept_counts.build_loop(engine),
+        largest_tenants.build_loop(engine, partial(_reports_depths, engine)),
+        AgeFinder(engine, partial(depth_of, engine)).build_loop(),
+    ]
 
 
 class Sampler:
@@ -112,6 +112,16 @@ class Sampler:
         self._sends, self._cache_calls, self._store_calls = (
             histogram.IntervalHistogram(metric) for metric in (d.REQUEST_SECONDS, d.CACHE_SECONDS, d.STORE_SECONDS)
         )
+
+    def build_loop(self) -> Loop:
+        """Returns a loop that takes a sample every SAMPLE_S, the first one at once."""
+        clock = self._engine.clock
+
+        async def step() -> Pause:
+            await self.sample(SPREAD_S if self._samples else 0.0)
+            return Pause(SAMPLE_S - clock.now_ms() / 1_000 % SAMPLE_S)
+
+        return Loop("statistics", "Charts and metrics show old counts of messages.", step, SAMPLE_S, clock, first_s=0)
 
     async def sample(self, spread_s: float = 0.0) -> None:
         """Counts queues over a time of `spread_s`, and adds one sample to the charts. If the cache is unavailable,
@@ -139,7 +149,10 @@ class Sampler:
         begun_s, done, wanted = now_s(), 0, min(count_max, len(due))
         while done < wanted and now_s() - begun_s < PASS_S_MAX:
             batch = [due.popleft() for _ in range(min(SURVEYED_MAX, wanted - done))]
-            await survey(engine, [now for queue in batch if (now := engine.registry.get(queue.key)) is not None])
+            try:
+                await survey(engine, [now for queue in batch if (now := engine.registry.get(queue.key)) is not None])
+            except Exception as error:
+                report_failure(error)
             done += len(batch)
             await engine.clock.sleep(max(0.0, begun_s + spread_s * done / wanted - now_s()))
 
@@ -409,8 +422,13 @@ async def _probe(part: str, work: Coroutine[object, object, object]) -> None:
         raise ServiceUnavailable(f"The {part} does not answer: {error}") from error
 
 
-async def _measure_lag(engine: Engine) -> None:
-    while True:
-        due_s = engine.clock.monotonic_s() + LAG_PERIOD_S
-        await engine.clock.sleep(LAG_PERIOD_S)
-        engine.metrics.loop_lag.observe(max(0, round((engine.clock.monotonic_s() - due_s) * 1e9)))
+def _build_lag_probe(engine: Engine) -> Loop:
+    clock, due_s = engine.clock, math.inf
+
+    def measure() -> None:
+        nonlocal due_s
+        if due_s < math.inf:
+            engine.metrics.loop_lag.observe(max(0, round((clock.monotonic_s() - due_s) * 1e9)))
+        due_s = clock.monotonic_s() + LAG_PERIOD_S
+
+    return Loop("lag probe", "The metrics do not show an overloaded server.", measure, LAG_PERIOD_S, clock, first_s=0)

@@ -22,9 +22,9 @@ import msgspec
 from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.events import Write
-from cqs.features import list_used
+from cqs.features import PAUSES, list_used
+from cqs.options.table import DELIVERY, PAUSED
 from cqs.queue import Queue
-from cqs.service import delivery_update, pause_update
 from cqs.service.datacenters.change_log import write_logged
 from cqs.service.descriptions import describe_queue
 from cqs.service.engine import Engine
@@ -74,8 +74,10 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
                 engine.waiters.wake_all(saved.uid)
             await engine.coherence.registry_sync.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
-            await delivery_update.apply(engine, current, saved)
-            await pause_update.apply(engine, current, saved)
+            if is_pause_new := current.paused_until_ms != saved.paused_until_ms:
+                engine.waiters.wake_all(saved.uid)
+            if is_pause_new or current.is_single_delivery != saved.is_single_delivery:
+                await engine.coherence.registry_sync.wait_until_synced()
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
@@ -84,12 +86,34 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """Returns `after` with the pause, delivery mode, pool and shards that its tags ask for. `before` is None for a new
     queue. Raises InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
-    after = delivery_update.derive(engine, before, await pause_update.derive(engine, before, after))
+    after = _derive_delivery(engine, before, await _derive_pause(engine, before, after))
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
         if before is None or feature not in list_used(before):
             await engine.cluster.require(feature)
     return after
+
+
+async def _derive_pause(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+    """A strict server begins no pause, but can end one. Raises UnsupportedOperation while an older node runs, which
+    would go on delivering."""
+    if after.tags.get(PAUSED.name) != (before and before.tags.get(PAUSED.name)):
+        until_ms = 0 if engine.tuning.is_strict else PAUSED.parse(after.tags) or 0
+        after = msgspec.structs.replace(after, paused_until_ms=until_ms)
+    if after.paused_until_ms and before is not None and after.paused_until_ms != before.paused_until_ms:
+        await engine.cluster.require(PAUSES)
+    return after
+
+
+def _derive_delivery(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+    """Raises UnsupportedOperation if this deployment can't guarantee single delivery, in which a receive deletes its
+    messages before it returns them."""
+    if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
+        return after
+    is_single = DELIVERY.parse(after.tags) is not None
+    if is_single:
+        engine.coherence.pop_path.check_possible()
+    return msgspec.structs.replace(after, is_single_delivery=is_single)
 
 
 async def create(engine: Engine, queue: Queue) -> Queue:

@@ -41,7 +41,8 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate, report_failure, report_progress
+from cqs.util.loops import Loop, Pause
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
@@ -52,30 +53,46 @@ TURN_MS, STAND_IN_MS = 200, 50
 _log = structlog.get_logger("cqs.revisibility")
 
 
-async def run(engine: Engine) -> None:
-    """Reveals due messages for ever, with pauses until the next work is due and it is this node's turn. Survives an
-    unavailable cache; logs when that begins and ends."""
-    clock, is_failing, is_due = engine.clock, False, True
-    while True:
+def build_loop(engine: Engine) -> Loop:
+    effect = "Messages do not become visible after their delay or visibility timeout."
+    return Loop("revisibility", effect, _Worker(engine).take_turn, PAUSE_MAX_MS / 1_000, engine.clock, first_s=0)
+
+
+class _Worker:
+    """Reveals due messages, with pauses until the next work is due and it is this node's turn. It keeps its pace while
+    the cache is unavailable, and logs when that begins and ends."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._is_failing, self._is_due = engine, False, True
+        self._due_ms: int | None = None
+        """When the work is due for which the pause ends, if it ends for any."""
+
+    async def take_turn(self) -> Pause:
+        engine, clock = self._engine, self._engine.clock
+        if self._due_ms is not None:
+            engine.metrics.due_lag.observe(max(0, clock.now_ms() - self._due_ms) * 1_000_000)
+            self._due_ms = None
         try:
-            if not is_due:
+            if not self._is_due:
                 engine.coherence.expiry.retry()
-            while is_due and await step(engine):
+            while self._is_due and await step(engine):
+                report_progress()
                 await clock.sleep(0)
             wait_ms = await engine.cache.vesting_wait_ms()
-            if is_failing:
+            if self._is_failing:
                 _log.info("revisibility_resumed")
-            is_failing = False
+            self._is_failing = False
         except CqsError as error:
-            if not is_failing:
-                _log.warning("revisibility_failed", reason=str(error))
-            is_failing, wait_ms = True, PAUSE_MAX_MS
+            reason = report_failure(error)
+            if not self._is_failing:
+                _log.warning("revisibility_failed", reason=reason)
+            self._is_failing, wait_ms = True, PAUSE_MAX_MS
         now_ms = clock.now_ms()
         pause_ms = _compute_pause_ms(engine.cluster, now_ms, math.inf if wait_ms is None else wait_ms)
-        await clock.sleep(pause_ms / 1_000)
-        is_due = wait_ms is not None and wait_ms <= pause_ms
-        if wait_ms is not None and pause_ms == max(wait_ms, PAUSE_MIN_MS) and not is_failing:
-            engine.metrics.due_lag.observe(max(0, clock.now_ms() - now_ms - wait_ms) * 1_000_000)
+        self._is_due = wait_ms is not None and wait_ms <= pause_ms
+        if wait_ms is not None and pause_ms == max(wait_ms, PAUSE_MIN_MS) and not self._is_failing:
+            self._due_ms = now_ms + wait_ms
+        return Pause(pause_ms / 1_000)
 
 
 def _compute_pause_ms(cluster: Cluster, now_ms: int, wait_ms: float) -> float:
@@ -102,12 +119,11 @@ async def step(engine: Engine) -> bool:
     shards = await engine.cache.vesting(SHARDS_MAX)
     is_more, failure = len(shards) == SHARDS_MAX, None
     for shard in shards:
-        try:
-            is_more |= await reveal(engine, shard)
-        except CacheUnavailable as error:
-            failure = error
-        except Exception as error:
-            report_failure(error, shard.storage_id)
+        with isolate(shard.storage_id):
+            try:
+                is_more |= await reveal(engine, shard)
+            except CacheUnavailable as error:
+                failure = error
     if failure is not None:
         raise failure
     return is_more

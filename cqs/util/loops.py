@@ -78,7 +78,8 @@ class Loop:
     """Tells several loops of one name apart."""
     events: tuple[str, str] | None = None
     """The log events for a failure and for its end, if the loop has its own."""
-    on_stop: Callable[[], None] | None = None
+    on_stop: Callable[[], Awaitable[None] | None] | None = None
+    """Called in the end, such as to cancel the tasks that the steps have started."""
 
     def start(self) -> asyncio.Task[None]:
         """Runs the loop in a task, which the caller must keep, and cancel in the end."""
@@ -93,8 +94,8 @@ class Loop:
                 await _Supervisor(self, run).supervise()
         finally:
             run.failures.clear(run.work, run.subject)
-            if self.on_stop is not None:
-                self.on_stop()
+            if self.on_stop is not None and (stopping := self.on_stop()) is not None:
+                await stopping
 
 
 class _Supervisor:

@@ -29,8 +29,3 @@ class Backoff:
     def reset(self) -> None:
         """Begins again with `first_s`, after a success."""
         self.failures = 0
-
-
-def back_off(retry_ms: int) -> int:
-    """Returns the next backoff delay."""
-    return min(2 * retry_ms, RETRY_MAX_MS)

@@ -138,7 +138,7 @@ async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk,
     assert page.path.startswith("/ADMIN/moves/task?handle=")
     assert "0 of 4 moved" in page.words
     assert "10 per second" in page.words
-    running = asyncio.ensure_future(move_runner.run(desk.bench.engine))
+    running = move_runner.build_loop(desk.bench.engine).start()
     await yield_until(lambda: not desk.bench.engine.moves.active())
     running.cancel()
     assert len(await bodies(desk, "orders")) == 3

@@ -243,7 +243,7 @@ async def serving(
     with socket.create_server(("127.0.0.1", 0)) as listener, capture_logs() as logs:
         listener.setblocking(False)
         await app.start([listener], stop_s_max=5.0)
-        loop = asyncio.ensure_future(revisibility.run(engine))
+        loop = revisibility.build_loop(engine).start()
         try:
             yield PlantedServer(engine, listener.getsockname()[1])
         finally:

@@ -156,14 +156,14 @@ def test_server_starts_a_loop_again_that_died() -> None:
     code = (
         "import os, sys; from cqs.service import revisibility; from cqs.cli import main\n"
         "turns = [lambda: os.kill(os.getpid(), 15), lambda: {}['a body']]\n"
-        "async def die(engine): turns.pop()()\n"
-        "revisibility.run = die; sys.argv = ['cqs', 'serve', '--in-memory', '--port', '0']; main()"
+        "async def die(engine): turns and turns.pop()()\n"
+        "revisibility.step = die; sys.argv = ['cqs', 'serve', '--in-memory', '--port', '0']; main()"
     )
 
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=START_S_MAX, cwd=ROOT)
 
     assert done.returncode == 0
-    assert '"event":"loop_died","error":"KeyError"' in done.stdout
+    assert '"event":"loop_died","work":"revisibility","error":"KeyError"' in done.stdout
     assert '"event":"stopped"' in done.stdout
     assert "a body" not in done.stdout + done.stderr
 

@@ -113,8 +113,8 @@ class SimulatedNode:
             engine.coherence.faults.attach(self.name, world.journals.faults.extend)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
-                record_faults = engine.coherence.faults.build_loop().run()
-                loops = [group.create_task(loop) for loop in (*build_loops(engine), record_faults)]
+                record_faults = engine.coherence.faults.build_loop()
+                loops = [group.create_task(loop.run()) for loop in (*build_loops(engine), record_faults)]
                 await self._accept(engine)
                 for loop in loops:
                     loop.cancel()

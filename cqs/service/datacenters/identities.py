@@ -9,20 +9,19 @@ A node that only watched the version would go on accepting that key.
 
 from __future__ import annotations
 
-from cqs.errors import StoreUnavailable
 from cqs.service.engine import Engine
-from cqs.util.failures import report_failure, report_success
+from cqs.util.loops import DONE, Loop, Pause
 
 PAUSE_S = 10.0
 
 
-async def reload_identities(engine: Engine) -> None:
-    """Reloads users and keys every PAUSE_S, for ever. Returns at once if there is only one data centre."""
-    while engine.cluster.global_store is not None and engine.accounts is not None:
-        await engine.clock.sleep(PAUSE_S)
-        try:
-            await engine.accounts.reload()
-        except StoreUnavailable as error:
-            report_failure(error)
-        else:
-            report_success()
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that reloads users and keys. It ends if there is only one data centre."""
+
+    async def step() -> Pause | None:
+        if engine.cluster.global_store is None or engine.accounts is None:
+            return DONE
+        await engine.accounts.reload()
+        return None
+
+    return Loop("identities", "A key that another data centre revoked may still work.", step, PAUSE_S, engine.clock)

@@ -23,7 +23,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -35,7 +34,6 @@ from cqs.audit.faults import PARTITION
 from cqs.coherence.registry_sync import SYNC_MS
 from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.errors import (
-    CqsError,
     InvalidAttributeValue,
     InvalidParameterValue,
     ServiceUnavailable,
@@ -53,7 +51,8 @@ from cqs.service.queues import draw_uid
 from cqs.store.global_store import GlobalStore, QueueChange
 from cqs.store.interface import READ_AT_ONCE, Move
 from cqs.util.aio import run_concurrently
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate, report_progress
+from cqs.util.loops import DONE, Loop, Pause
 
 PAUSE_S = 3.0
 NAMES_AT_ONCE = 4
@@ -62,13 +61,18 @@ UNDER_WAY_MS = 20_000
 _log = structlog.get_logger("cqs.reconciliation")
 
 
-async def run(engine: Engine) -> None:
-    """Reconciles every PAUSE_S while this node leads, for ever. Returns at once if there is only one data centre."""
-    while (store := engine.cluster.global_store) is not None:
-        await engine.clock.sleep(PAUSE_S)
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that reconciles while this node leads. It ends if there is only one data centre."""
+
+    async def take_turn() -> Pause | None:
+        if (store := engine.cluster.global_store) is None:
+            return DONE
         if engine.cluster.leadership.is_held:
-            with suppress(CqsError):
-                await step(engine, store)
+            await step(engine, store)
+        return None
+
+    effect = "Changes that several data centres made to a queue are not merged."
+    return Loop("reconciliation", effect, take_turn, PAUSE_S, engine.clock)
 
 
 async def step(engine: Engine, store: GlobalStore) -> None:
@@ -97,15 +101,13 @@ async def _read_log(store: GlobalStore, key: QueueName | None = None) -> dict[Qu
 
 
 async def _run_each(names: Sequence[_Name], work: Callable[[_Name], Awaitable[None]]) -> list[_Name]:
-    """Runs the work for each name, logs the failures, and returns the names for which it succeeded."""
+    """Runs the work for each name, reports the failures, and returns the names for which it succeeded."""
     done = []
 
     async def attempt(name: _Name) -> None:
-        try:
+        with isolate(f"{name.key.account}/{name.key.name} ({work.__name__})", "reconciliation_postponed"):
             await work(name)
             done.append(name)
-        except Exception as error:
-            _log.warning("reconciliation_postponed", queue=name.key.name, reason=report_failure(error, name.key.name))
 
     await run_concurrently([partial(attempt, name) for name in names], NAMES_AT_ONCE)
     return done
@@ -205,10 +207,12 @@ class _Name:
                         target = await self._find_target()
                         await transfer.move(orphan, target, [self._build_move(target, one) for one in messages])
                         count += len(messages)
+                report_progress()
         return count
 
     async def _scan(self, orphan: Queue, start: int) -> AsyncIterator[Batch]:
         async for page in self.store.scan(orphan, start):
+            report_progress()
             yield Batch(page, page[-1].address + 1)
         yield Batch([], ids.END)
 

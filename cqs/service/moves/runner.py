@@ -38,8 +38,10 @@ from cqs.service.moves.table import ACTIVE, source_of
 from cqs.service.pools import rules as pool_rules
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus, MoveTask
-from cqs.util.loops import retry_forever
-from cqs.util.retry import RETRY_MIN_MS, back_off
+from cqs.util.aio import cancel_all
+from cqs.util.failures import report_failure, report_progress
+from cqs.util.loops import DONE, Loop, Pause, retry_forever
+from cqs.util.retry import Backoff
 
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
 NO_SOURCE = "CouldNotDetermineMessageSource"
@@ -55,6 +57,9 @@ SAVE_EVERY = 1_000
 """Messages between two saves of the progress if the task has no rate."""
 GRACE_S = 2.0
 """How long a stopping runner may take to finish its current step."""
+LOOK_S = 60.0
+"""How often the runner looks for tasks although nothing has woken it."""
+BUG = "InternalError: the server met a bug, which its log shows. The messages that were not moved are still there."
 TOO_LONG = "MessageMoveTaskTimedOut"
 _UNBOUNDED = 1 << 31
 
@@ -62,39 +67,64 @@ _T = TypeVar("_T")
 _log = structlog.get_logger("cqs.move_tasks")
 
 
-async def run(engine: Engine) -> None:
-    """Runs for ever and, while this node leads, executes every active task, including those left by another node.
-    Survives an unavailable store or cache. When cancelled, it lets the steps in progress finish."""
-    await retry_forever(engine.clock, "load_move_tasks", lambda: move_tasks.load_all(engine))
-    running: set[str] = set()
-    async with asyncio.TaskGroup() as group:
-        while True:
-            tasks = engine.moves.active() if engine.cluster.leadership.is_held else []
-            for handle in [task.handle for task in tasks if task.handle not in running]:
-                running.add(handle)
-                group.create_task(_execute(engine, handle, running))
-            await engine.moves.wait()
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that, while this node leads, starts a loop for every active task, including those left by another
+    node. When cancelled, it lets their steps in progress finish."""
+    running: dict[str, asyncio.Task[None]] = {}
+    is_loaded = False
+
+    async def start_all() -> None:
+        nonlocal is_loaded
+        if not is_loaded:
+            await retry_forever(engine.clock, "load_move_tasks", lambda: move_tasks.load_all(engine))
+            is_loaded = True
+        for handle in [handle for handle, one in running.items() if one.done()]:
+            del running[handle]
+        for task in engine.moves.active() if engine.cluster.leadership.is_held else []:
+            if task.handle not in running:
+                running[task.handle] = _Mover(engine, task.handle).build_loop().start()
+                running[task.handle].add_done_callback(lambda _: engine.moves.wake_runner())
+
+    return Loop(
+        "move tasks",
+        "Move tasks do not start.",
+        start_all,
+        LOOK_S,
+        engine.clock,
+        first_s=0,
+        wake=engine.moves.changed,
+        on_stop=lambda: cancel_all(running.values()),
+    )
 
 
-async def _execute(engine: Engine, handle: str, running: set[str]) -> None:
-    retry_ms, is_begun, held_until_ms = RETRY_MIN_MS, engine.cluster.is_standalone, 0
-    try:
-        while engine.cluster.leadership.is_held:
-            try:
-                if not is_begun:
-                    held_until_ms = await _begin(engine, handle)
-                    is_begun = True
-                    continue  # That may have taken longer than this node leads.
-                wait_ms = await _finish_on_cancel(step(engine, handle, held_until_ms))
-                retry_ms = RETRY_MIN_MS
-            except Exception as error:
-                _log.warning("move_task_step_failed", reason=str(error), exc_info=not isinstance(error, CqsError))
-                wait_ms, retry_ms = retry_ms, back_off(retry_ms)
-            if wait_ms is None:
-                return
-            await engine.clock.sleep(wait_ms / 1_000)
-    finally:
-        running.discard(handle)
+class _Mover:
+    """Executes one task until it has ended, or this node no longer leads. It waits for an unavailable store or cache. A
+    bug ends the task as FAILED."""
+
+    def __init__(self, engine: Engine, handle: str) -> None:
+        self._engine, self._handle, self._backoff = engine, handle, Backoff()
+        self._held_until_ms = 0 if engine.cluster.is_standalone else None
+
+    def build_loop(self) -> Loop:
+        effect = "A move task does not go on."
+        return Loop("move task", effect, self._take_turn, 0, self._engine.clock, subject=self._handle)
+
+    async def _take_turn(self) -> Pause:
+        engine, handle = self._engine, self._handle
+        if not engine.cluster.leadership.is_held:
+            return DONE
+        try:
+            if self._held_until_ms is None:
+                self._held_until_ms = await _begin(engine, handle)
+                return Pause(0)  # That may have taken longer than this node leads.
+            wait_ms = await _finish_on_cancel(step(engine, handle, self._held_until_ms))
+        except Exception as error:
+            _log.warning("move_task_step_failed", reason=report_failure(error))
+            if not isinstance(error, CqsError) and (task := engine.moves.get(handle)) and task.status in ACTIVE:
+                await _finish_on_cancel(_end(engine, task, MoveStatus.FAILED, BUG))
+            return Pause(self._backoff.take_s())
+        self._backoff.reset()
+        return DONE if wait_ms is None else Pause(wait_ms / 1_000)
 
 
 async def _begin(engine: Engine, handle: str) -> int:
@@ -106,6 +136,7 @@ async def _begin(engine: Engine, handle: str) -> int:
     source = source_of(task, engine.registry)
     if source is None:
         return 0
+    report_progress(LEASE_MS / 1_000)
     held_until_ms = await engine.coherence.transfer.remove_moved(source)
     return min(held_until_ms, engine.clock.now_ms() + LEASE_MS)
 

@@ -40,7 +40,8 @@ class MoveTable:
         self._tasks: dict[str, MoveTask] = {}
         self._of_source: dict[QueueName, list[str]] = {}
         self._starting: dict[QueueName, None] = {}
-        self._changed = asyncio.Event()
+        self.changed = asyncio.Event()
+        """Set when the runner should look for work again."""
         self.is_loaded = False
         """Whether the store's tasks have been read."""
 
@@ -58,7 +59,7 @@ class MoveTable:
             for old in handles[MOVE_TASKS_KEPT:]:
                 del self._tasks[old]
             del handles[MOVE_TASKS_KEPT:]
-            self._changed.set()
+            self.changed.set()
 
     def forget_orphans(self, registry: Registry) -> None:
         """Forgets the ended tasks of all queues that are gone."""
@@ -104,9 +105,4 @@ class MoveTable:
 
     def wake_runner(self) -> None:
         """Makes the runner look for work again."""
-        self._changed.set()
-
-    async def wait(self) -> None:
-        """Returns once a task was added or `wake_runner` called since the last wait ended."""
-        await self._changed.wait()
-        self._changed.clear()
+        self.changed.set()

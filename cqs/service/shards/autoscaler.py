@@ -29,7 +29,8 @@ from cqs.service.shards import rules as shard_rules
 from cqs.service.shards.status import Reports, read_reports
 from cqs.sharding.policy import Sample, decide
 from cqs.sharding.routing import is_routed_by_group
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate
+from cqs.util.loops import DONE, Loop, Pause
 
 PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
 """The bounds of the period of measurement, which is a twelfth of the time before a scale-out. No report travels faster
@@ -37,13 +38,18 @@ than a heartbeat."""
 _log = structlog.get_logger("cqs.shards")
 
 
-async def run(engine: Engine) -> None:
-    """Reports this node's load and runs the autoscaler once a period, for ever. Returns at once on a strict server."""
-    scaler, period_s = Autoscaler(engine), engine.tuning.scaling.out_ms / 12_000
-    while not engine.tuning.is_strict:
-        await engine.clock.sleep(min(max(period_s, PERIOD_S_MIN), PERIOD_S_MAX))
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that reports this node's load and runs the autoscaler. It ends on a strict server."""
+    scaler, period_s = Autoscaler(engine), min(max(engine.tuning.scaling.out_ms / 12_000, PERIOD_S_MIN), PERIOD_S_MAX)
+
+    async def step() -> Pause | None:
+        if engine.tuning.is_strict:
+            return DONE
         report_load(engine)
         await scaler.step()
+        return None
+
+    return Loop("autoscaler", "The number of a queue's shards does not follow its load.", step, period_s, engine.clock)
 
 
 def report_load(engine: Engine) -> None:
@@ -72,10 +78,8 @@ class Autoscaler:
             assert queue.layout is not None
             key = queue.uid, queue.layout.changed_ms
             history = self._histories[key] = before.get(key, deque())
-            try:
+            with isolate(queue.arn, "scaling_postponed"):
                 await self._adjust(queue, queue.layout, history, reports)
-            except Exception as error:
-                _log.warning("scaling_postponed", queue=queue.name, reason=report_failure(error, queue.name))
 
     async def _adjust(self, queue: Queue, layout: Layout, history: deque[Sample], reports: Reports) -> None:
         engine, periods = self.engine, self.engine.tuning.scaling

@@ -23,28 +23,29 @@ from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 from cqs.sharding.shard import shard_of
-from cqs.util.failures import report_failure
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 
 STEP_S = 2.0
 GRACE_MS = 2 * NODE_TTL_MS
 _log = structlog.get_logger("cqs.shards")
 
 
-async def run(engine: Engine) -> None:
-    """Retires drained shards every STEP_S, for ever, while this node maintains the caches of its data centre."""
-    while True:
-        await engine.clock.sleep(STEP_S)
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that retires drained shards while this node maintains the caches of its data centre."""
+
+    async def take_turn() -> None:
         if engine.cluster.maintenance.is_held:
             await step(engine)
+
+    return Loop("shard drain", "Shards that a queue no longer needs are not retired.", take_turn, STEP_S, engine.clock)
 
 
 async def step(engine: Engine) -> None:
     """Looks at each queue that has had more shards than it writes to. Never raises: the next step tries again."""
     for queue in engine.registry.list_with_layout():
-        try:
+        with isolate(queue.arn, "drain_postponed"):
             await _adjust(engine, queue)
-        except Exception as error:
-            _log.debug("drain_postponed", queue=queue.name, reason=report_failure(error, queue.name))
 
 
 async def _adjust(engine: Engine, queue: Queue) -> None:

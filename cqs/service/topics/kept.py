@@ -29,6 +29,8 @@ from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics import topics
 from cqs.service.topics.registry import KeptCount
 from cqs.topic import KEPT_ACCOUNT, Copy, CopyOutcome, Subscription, Topic, TopicName
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop
 
 DAY_MS = 86_400_000
 RETENTION_MS = 14 * DAY_MS
@@ -112,19 +114,20 @@ def split_reason(message: Message) -> tuple[Message, str]:
     return replace(message, attributes=tuple(one for one in message.attributes if one.name != REASON)), reason
 
 
-async def run(engine: Engine) -> None:
-    """Runs for ever, and cleans up while this node leads."""
-    while True:
-        await engine.clock.sleep(CLEAN_UP_S)
+def build_loop(engine: Engine) -> Loop:
+    """Returns a loop that cleans up while this node leads."""
+
+    async def step() -> None:
         if engine.cluster.leadership.is_held:
             await clean_up(engine)
 
+    return Loop("kept copies", "Kept copies may expire without a warning.", step, CLEAN_UP_S, engine.clock)
+
 
 async def clean_up(engine: Engine) -> None:
-    """Deletes the empty queues of subscriptions that have ended, and warns of copies in their last day. Raises no
-    CqsError."""
+    """Deletes the empty queues of subscriptions that have ended, and warns of copies in their last day."""
     for queue in engine.registry.of_account(KEPT_ACCOUNT):
-        with suppress(CqsError):
+        with isolate(queue.name):
             topic = await topics.find(engine, TopicName(queue.tags.get("account", ""), queue.tags.get("topic", "")))
             is_ended = topic is None or all(name_queue(topic, one) != queue.key for one in topic.subscriptions)
             held = await counts.count(engine, queue)

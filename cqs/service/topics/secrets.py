@@ -6,20 +6,19 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 
-import structlog
-
-from cqs.errors import CqsError, UnsupportedOperation
+from cqs.errors import UnsupportedOperation
 from cqs.features import SEALED_SECRETS
 from cqs.service.engine import Engine
 from cqs.service.webhooks import passwords
 from cqs.topic import Subscription, Topic
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop, Pause
 
 SOON_S, LATER_S = 15, 600
 """The pause between two checks while work is left, and the pause once none is."""
 GRACE_S = 600
 """How long no server of an older version must have been seen before the first secret is sealed. That locks such a
 server out, and it may only be restarting."""
-_log = structlog.get_logger("cqs.topics")
 
 
 class SecretsCheck:
@@ -33,15 +32,15 @@ class SecretsCheck:
         self.trouble = ""
         """Says which webhooks wait for their password, or is "" if none does."""
 
-    async def run(self) -> None:
-        """Repeats the check for ever, since an older server may come and go."""
-        while True:
-            is_done = False
-            try:
-                is_done = await self.check()
-            except CqsError as error:
-                _log.warning("secrets_not_sealed", reason=str(error))
-            await self._engine.clock.sleep(LATER_S if is_done else SOON_S)
+    def build_loop(self) -> Loop:
+        """Returns a loop that repeats the check, since an older server may come and go."""
+
+        async def step() -> Pause:
+            return Pause(LATER_S if await self.check() else SOON_S)
+
+        effect = "Webhook passwords and signing keys may stay unencrypted."
+        events = "secrets_not_sealed", "background_work_resumed"
+        return Loop("secrets", effect, step, SOON_S, self._engine.clock, first_s=0, events=events)
 
     async def check(self) -> bool:
         """Seals what may be sealed now, and returns whether nothing is left to wait for. Raises StoreUnavailable,
@@ -63,7 +62,9 @@ class SecretsCheck:
                     sealed = await passwords.seal(engine.key_ring, one)
                     if sealed.password:
                         return False
-                    stored = await engine.topics.edit(topic.key, partial(_swap, one, sealed))
+                    stored: Topic | None = topic
+                    with isolate(topic.build_arn(one), "secrets_not_sealed"):
+                        stored = await engine.topics.edit(topic.key, partial(_swap, one, sealed))
                     is_done &= stored is None or stored.find_subscription(one.id) == sealed
                 elif one.sealed_password and await passwords.read(engine.key_ring, one) is None:
                     locked.append(topic.build_arn(one))

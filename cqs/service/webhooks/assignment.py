@@ -8,7 +8,6 @@ nodes disagree, two of them receive from one queue, or none does until the next 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 
 from cqs.cluster.cluster import Cluster
 from cqs.errors import CqsError
@@ -17,28 +16,33 @@ from cqs.queue import Queue
 from cqs.service.webhooks.sender import Sender, SenderContext
 from cqs.sharding.rendezvous import Ring
 from cqs.topic import WEBHOOK_ACCOUNT
-from cqs.util.aio import with_timeout
+from cqs.util.aio import cancel_all
+from cqs.util.failures import isolate, report_failure
+from cqs.util.loops import Loop
 
 CHECK_S = 1.0
 
 
-async def run(context: SenderContext) -> None:
-    """Runs for ever, with a sender for each queue that is this node's."""
+def build_loop(context: SenderContext) -> Loop:
+    """Returns a loop that keeps a sender running for each queue that is this node's."""
     engine, assignment = context.engine, Assignment(context.engine.cluster)
     senders: dict[int, Sender] = {}
-    async with asyncio.TaskGroup() as group:
-        while True:
-            engine.topics.has_new_webhook.clear()
-            own = await assignment.choose(engine.registry.of_account(WEBHOOK_ACCOUNT))
-            for uid in senders.keys() - own.keys():
-                senders.pop(uid).stop()
-            for uid, queue in own.items():
+    tasks: set[asyncio.Task[None]] = set()
+
+    async def step() -> None:
+        own = await assignment.choose(engine.registry.of_account(WEBHOOK_ACCOUNT))
+        for uid in senders.keys() - own.keys():
+            senders.pop(uid).stop()
+        for uid, queue in own.items():
+            with isolate(queue.name):
                 if uid not in senders:
                     senders[uid] = Sender(context, queue)
-                    group.create_task(senders[uid].run())
+                    tasks.add(task := senders[uid].build_loop().start())
+                    task.add_done_callback(tasks.discard)
                 senders[uid].report()
-            with suppress(TimeoutError):
-                await with_timeout(CHECK_S, engine.topics.has_new_webhook.wait())
+
+    effect, wake = "Some webhooks may not be posted.", engine.topics.has_new_webhook
+    return Loop("webhook assignment", effect, step, CHECK_S, first_s=0, wake=wake, on_stop=lambda: cancel_all(tasks))
 
 
 class Assignment:
@@ -69,7 +73,8 @@ class Assignment:
         cluster = self._cluster
         try:
             everywhere = await cluster.read_remote_nodes() | {cluster.datacenter: cluster.membership.nodes}
-        except CqsError:
+        except CqsError as error:
+            report_failure(error)
             return self._nodes
         return {
             f"{datacenter}/{node.name}"

@@ -43,8 +43,10 @@ from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog, confirmation, passwords, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
 from cqs.topic import WEBHOOK_ACCOUNT, Copy, CopyOutcome, Notification, Subscription
-from cqs.util.failures import Work, report_failure
+from cqs.util.aio import cancel_all
+from cqs.util.failures import Work, isolate, report_progress
 from cqs.util.fair_semaphore import FairSemaphore, Permit
+from cqs.util.loops import DONE, STEP_S_MAX, Loop, Pause
 
 CALLS_MAX = 32
 CALL_BYTES_MIN = 256 << 10
@@ -117,6 +119,17 @@ class _NonBlockingPermit(Permit):
         raise Overloaded
 
 
+class _WaitingPermit(Permit):
+    """Waits in line for as long as other receivers are slow, which is no hang of this node."""
+
+    async def wait(self, size: int) -> None:
+        report_progress(math.inf)
+        try:
+            await super().wait(size)
+        finally:
+            report_progress()
+
+
 class _Failure(NamedTuple):
     reason: str
     is_retryable: bool
@@ -138,17 +151,31 @@ class Sender:
         self._is_stopped = False
         self._end_wait: Callable[[], None] | None = None
 
-    async def run(self) -> None:
-        """Posts messages as they arrive. Returns after `stop`, when the calls under way have ended. Raises nothing but
-        cancellation."""
-        async with asyncio.TaskGroup() as group:
-            while not self._is_stopped:
-                try:
-                    pause_s = await self._start_calls(group)
-                except Exception as error:
-                    report_failure(error, self._queue.name)
-                    pause_s = PAUSE_S
-                await self._engine.clock.sleep(pause_s)
+    def build_loop(self) -> Loop:
+        """Returns a loop that posts messages as they arrive. It ends after `stop`, when the calls under way have
+        ended."""
+        return Loop(
+            "webhook sender",
+            "Webhooks are not posted.",
+            self._take_turn,
+            PAUSE_S,
+            self._engine.clock,
+            first_s=0,
+            step_s_max=STEP_S_MAX + WAIT_S + self._context.timeout_ms / 1_000,
+            subject=self._queue.name,
+            on_stop=lambda: cancel_all(self._calls),
+        )
+
+    async def _take_turn(self) -> Pause | None:
+        if self._is_stopped:
+            await asyncio.gather(*self._calls)
+            return DONE
+        try:
+            return Pause(await self._start_calls())
+        except QueueDoesNotExist:
+            if self._engine.registry.of_uid(self._queue.uid) is not None:
+                raise
+            return None  # It is about to be stopped.
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -177,7 +204,7 @@ class Sender:
 
         engine.background.start_in_turn(_REPORT, f"report {queue.name}", store)
 
-    async def _start_calls(self, group: asyncio.TaskGroup) -> float:
+    async def _start_calls(self) -> float:
         """Waits for a message, or takes more of a backlog, and starts their calls. Returns how long to pause.
 
         Only a sender without calls waits in a budget's line. Another waits for its next answer, which may earn it a
@@ -187,7 +214,7 @@ class Sender:
         engine, (budget, room) = self._engine, self._choose_budget()
         queue, began_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
         count_max, self._count_max = min(self._count_max, room), 1
-        permit = (_NonBlockingPermit if self._calls or count_max > 1 else Permit)(budget, queue.uid)
+        permit = (_NonBlockingPermit if self._calls or count_max > 1 else _WaitingPermit)(budget, queue.uid)
         try:
             deliveries = await self._receive(queue, permit, count_max)
             if not deliveries and count_max > 1:
@@ -201,7 +228,7 @@ class Sender:
             for outgoing in map(_prepare, deliveries):
                 own = Permit(budget, queue.uid)
                 own.resize(max(CALL_BYTES_MIN, len(outgoing.body) + outgoing.message.weight))
-                call = group.create_task(self._deliver(queue, target, outgoing, own))
+                call = asyncio.create_task(self._deliver(queue, target, outgoing, own))
                 self._calls.add(call)
                 call.add_done_callback(self._calls.discard)
         except Overloaded:
@@ -277,10 +304,10 @@ class Sender:
     async def _deliver(self, queue: Queue, target: _Target, outgoing: _Outgoing, permit: Permit) -> None:
         """Makes one attempt to post a message, and releases its permit. Never raises: after an error the message
         returns when its lease ends."""
+        retry_s = 2 * (self._context.timeout_ms + LEASE_MARGIN_MS) / 1_000
         try:
-            await self._attempt(queue, target, outgoing)
-        except Exception as error:
-            report_failure(error, queue.name)
+            with isolate(f"{queue.name} (calls)", retry_s=retry_s):  # The next receive must not clear its failure.
+                await self._attempt(queue, target, outgoing)
         finally:
             permit.resize(0)
 

@@ -124,7 +124,7 @@ async def test_of_two_that_start_together_one_serves(monkeypatch, first, second,
         for _ in range(turns):
             await asyncio.sleep(0)
         node = await town.node(name, **{key: value for key, value in KINDS[kind].items() if key != "configured"})
-        beating.append(asyncio.create_task(heartbeat.run(node.engine)))
+        beating.append(heartbeat.build_loops(node.engine)[0].start())
         return node
 
     beating = []

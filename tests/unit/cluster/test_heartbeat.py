@@ -1,27 +1,27 @@
 """The pace of a node's heartbeats."""
 
-import asyncio
-from itertools import pairwise
-
 import pytest
+from structlog.testing import capture_logs
 
+from cqs.errors import StoreUnavailable
 from cqs.node import heartbeat
 from tests.cluster import two_nodes
 
 
-@pytest.mark.parametrize(("takes_ms", "period_ms"), [(0, 1_000), (600, 1_000), (1_500, 1_500)])
-async def test_a_slow_heartbeat_shortens_the_pause_after_it(monkeypatch, takes_ms, period_ms):
+@pytest.mark.parametrize("is_failing", [False, True])
+@pytest.mark.parametrize(("takes_ms", "pause_s"), [(0, 1), (600, 0.4), (1_500, 0)])
+async def test_a_slow_heartbeat_shortens_the_pause_after_it(monkeypatch, takes_ms, pause_s, is_failing):
     town, a, _, _ = await two_nodes()
-    begun_ms = []
 
     async def beat(_):
-        begun_ms.append(town.clock.now_ms())
         town.clock.advance_ms(takes_ms)
-        if len(begun_ms) == 4:
-            raise asyncio.CancelledError
+        if is_failing:
+            raise StoreUnavailable("away")
 
     monkeypatch.setattr(heartbeat, "beat", beat)
-    with pytest.raises(asyncio.CancelledError):
-        await heartbeat.run(a.engine)
+    loop, _ = heartbeat.build_loops(a.engine)
+    with capture_logs() as logs:
+        pauses_s = [(await loop.step()).duration_s for _ in range(3)]
 
-    assert [after - before for before, after in pairwise(begun_ms)] == [period_ms] * 3
+    assert pauses_s == pytest.approx([pause_s] * 3)
+    assert [line["event"] for line in logs] == ["cluster_out_of_reach"] * is_failing

@@ -223,7 +223,7 @@ async def test_a_move_task_of_one_node_is_carried_out_by_the_leader_and_seen_by_
     town, a, b, queue, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(b.engine, dead.arn, queue.arn, 0)
     assert b.engine.moves.active()
-    runners = [asyncio.create_task(move_runner.run(node.engine)) for node in (a, b)]
+    runners = [move_runner.build_loop(node.engine).start() for node in (a, b)]
     await town.beat()
     await yield_until(lambda: a.engine.moves.get(handle) is not None and not a.engine.moves.active())
 

@@ -25,7 +25,6 @@ from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from cqs.topic import KEPT_ACCOUNT
 from cqs.util.failures import Failures
-from cqs.util.tasks import keep_running
 from tests.cluster import two_nodes
 from tests.engine import make_bench
 from tests.unit.journal.bench import lines_of
@@ -75,7 +74,8 @@ class Watch:
 
     @asynccontextmanager
     async def running(self, failures=None):
-        task = asyncio.create_task(keep_running(self.bench.clock, self.recorder.run, failures))
+        with (failures or Failures()).collect():
+            task = self.recorder.build_loop().start()
         yield
         task.cancel()
         await asyncio.wait([task])

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
+from cqs.errors import StoreUnavailable
 from cqs.metrics.node import NodeMetrics
 from cqs.node import kept_counts
 from cqs.service.topics import subscriptions
@@ -33,3 +36,23 @@ async def test_copies_are_counted_until_they_are_sent_again_or_wait_for_nobody(p
 
         await subscriptions.unsubscribe(bench.engine, topic, ended.id)
         assert await scrape_kept(node) == {}
+
+
+async def test_a_topic_that_can_not_be_read_keeps_its_count_and_holds_up_no_other(monkeypatch) -> None:
+    async with measured(NodeMetrics()) as node:
+        bench, find = node.bench, kept_counts.topics.find
+        both = [await create_topic(bench, name) for name in ("bad", "good")]
+
+        async def find_good(engine, key):
+            if key.name == "bad":
+                raise StoreUnavailable("away")
+            return await find(engine, key)
+
+        for topic in both:
+            await subscribe(bench, topic, "absent")
+        for expected in ([1, 1], [1, 2]):
+            for topic in both:
+                await publish(bench, topic, "one")
+            await scrape_kept(node)
+            assert [bench.engine.metrics.kept_copies[topic.key] for topic in both] == expected
+            monkeypatch.setattr(kept_counts, "topics", SimpleNamespace(find=find_good))

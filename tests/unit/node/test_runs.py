@@ -78,7 +78,7 @@ async def servers(tmp_path):
 
 async def test_without_any_journal_nothing_is_stored_and_no_loop_runs(servers):
     await servers.start("a", is_off=True)
-    await servers.recorders["a"].run()
+    await servers.recorders["a"].build_loop().run()
     await servers.recorders["a"].end()
 
     assert await servers.store.read_checkpoint("runs") == ""

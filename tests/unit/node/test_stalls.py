@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 
 import pytest
@@ -21,7 +20,7 @@ from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.scans import StoreScans
 from tests.cluster import Town
-from tests.engine import make_bench, sleeping
+from tests.engine import make_bench
 from tests.protocol.measured import measured
 
 HOUR_MS = 3_600_000
@@ -363,21 +362,18 @@ async def test_stall_is_exported_and_logged_while_it_lasts() -> None:
             await bench.send(queue, "one")
         bench.cache.cut()
 
-        async def pause(span_ms: int) -> None:
-            if span_ms:
-                scrapes.append({name: value for name, value in (await node.scrape()).items() if "stalled" in name})
-                if len(scrapes) == 6:
+        loop = stalls.build_loop(bench.engine)
+        with capture_logs() as logs:
+            for turn in range(6):
+                if turn == 5:
                     bench.cache.mend()
-                if len(scrapes) == 7:
-                    raise asyncio.CancelledError
                 for queue in asked:
                     await bench.receive(queue)
-                bench.clock.advance_ms(span_ms)
+                await bench.clock.sleep(loop.period_s)
+                await loop.step()
+                scrapes.append({name: value for name, value in (await node.scrape()).items() if "stalled" in name})
 
-        with capture_logs() as logs, suppress(asyncio.CancelledError):
-            await sleeping(bench.engine, pause, stalls.run(bench.engine))
-
-    assert scrapes[4:] == [
+    assert scrapes[3:] == [
         {},
         {'cqs_stalled_seconds{queue="first.fifo"}': 40, 'cqs_stalled_seconds{queue="_other"}': 40},
         {},

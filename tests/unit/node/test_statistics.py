@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -17,6 +16,7 @@ from cqs.node import statistics
 from cqs.node.statistics import PASS_S_MAX, Sampler
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
+from cqs.util.aio import cancel_all
 from tests.cluster import Town, two_datacenters
 from tests.engine import Bench
 from tests.protocol.measured import measured_bench
@@ -177,13 +177,12 @@ async def test_sampler_runs_beside_the_server_and_measures_the_loop(monkeypatch:
     monkeypatch.setattr(statistics, "LAG_PERIOD_S", 0)
     bench = await measured_bench()
     await bench.create("orders")
-    running = asyncio.create_task(statistics.run(bench.engine))
+    running = [loop.start() for loop in statistics.build_loops(bench.engine)]
 
     await yield_until(lambda: bench.engine.metrics.loop_lag.count > 3 and len(bench.engine.metrics.depths) == 1)
-    running.cancel()
-    await asyncio.wait([running])
+    await cancel_all(running)
 
-    assert running.cancelled()
+    assert all(task.cancelled() for task in running)
 
 
 async def ready(bench: Bench, queue: Queue) -> int | None:

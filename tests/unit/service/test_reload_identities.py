@@ -1,13 +1,11 @@
 """A node that can't read what other data centres have revoked says so."""
 
-from functools import partial
 from types import SimpleNamespace
 
 from cqs.errors import StoreUnavailable
-from cqs.service.datacenters.identities import reload_identities
+from cqs.service.datacenters import identities
 from cqs.testing.clock import ManualClock
 from cqs.util.failures import Failures
-from cqs.util.tasks import keep_running
 
 
 async def test_reads_that_keep_failing_are_a_trouble_until_one_succeeds():
@@ -16,13 +14,14 @@ async def test_reads_that_keep_failing_are_a_trouble_until_one_succeeds():
 
     async def reload():
         troubles.append([one.works[0].name for one in failures.list_troubles()])
-        if len(troubles) <= 3:
+        if len(troubles) <= 6:
             raise StoreUnavailable("The read timed out.")
-        if len(troubles) == 5:
+        if len(troubles) == 8:
             engine.accounts = None
 
     cluster, accounts = SimpleNamespace(global_store=object()), SimpleNamespace(reload=reload)
     engine = SimpleNamespace(clock=clock, cluster=cluster, accounts=accounts)
-    await keep_running(clock, partial(reload_identities, engine), failures)
+    with failures.collect():
+        await identities.build_loop(engine).run()
 
-    assert troubles == [[], [], [], ["identities"], []]
+    assert troubles == [[]] * 6 + [["identities"], []]

@@ -12,10 +12,10 @@ from structlog.testing import capture_logs
 
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.errors import CacheUnavailable
-from cqs.service.revisibility import PAUSE_MAX_MS, PAUSE_MIN_MS, STAND_IN_MS, TURN_MS, run, step
+from cqs.service.revisibility import PAUSE_MAX_MS, PAUSE_MIN_MS, STAND_IN_MS, TURN_MS, build_loop, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
-from tests.engine import make_bench, sleeping
+from tests.engine import make_bench
 from tests.waiting import yield_until
 
 STEPS_AWAY = 100
@@ -23,19 +23,12 @@ STEPS_AWAY = 100
 
 async def test_an_outage_is_told_once_when_it_begins_and_once_when_it_is_over() -> None:
     bench = await make_bench()
-    paused: list[int] = []
+    loop, paused = build_loop(bench.engine), []
 
-    async def pause(ms: int) -> None:
-        paused.append(ms)
-        if len(paused) in (1, 1 + 2 * STEPS_AWAY):
-            bench.cache.cut()
-        if len(paused) in (1 + STEPS_AWAY, 1 + 3 * STEPS_AWAY):
-            bench.cache.mend()
-        if len(paused) == 4 * STEPS_AWAY:
-            raise asyncio.CancelledError
-
-    with capture_logs() as logs, pytest.raises(asyncio.CancelledError):
-        await sleeping(bench.engine, pause, run(bench.engine))
+    with capture_logs() as logs:
+        for change in (bench.cache.cut, bench.cache.mend) * 2:
+            change()
+            paused += [(await loop.step()).duration_s * 1_000 for _ in range(STEPS_AWAY)]
 
     assert [line["event"] for line in logs] == ["revisibility_failed", "revisibility_resumed"] * 2
     assert logs[0]["reason"] == "cut off by the test"
@@ -107,7 +100,7 @@ async def run_workers(town, names, duration_ms, early_ms=0, meanwhile=None):
     for name, cache in town.servers.items():
         watch(cache, polls[name])
     with mock.patch.object(clock, "sleep", sleep):
-        workers = [asyncio.create_task(run(town.nodes[name].engine)) for name in names]
+        workers = [build_loop(town.nodes[name].engine).start() for name in names]
         await yield_until(lambda: len(timers) == len(workers))
         for times in polls.values():
             times.clear()

@@ -52,7 +52,7 @@ async def with_dead_letters(*bodies: str) -> tuple[Town, Bench, Bench, Queue, Qu
 @contextlib.asynccontextmanager
 async def running(bench: Bench) -> AsyncIterator[None]:
     """Runs the runner, and stops it at the end."""
-    runner = asyncio.create_task(move_runner.run(bench.engine))
+    runner = move_runner.build_loop(bench.engine).start()
     try:
         yield
     finally:

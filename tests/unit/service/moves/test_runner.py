@@ -14,7 +14,7 @@ from cqs.message import Attribute, Message
 from cqs.queue import Queue
 from cqs.service import delete, queues
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import LEASE_MS, NO_QUEUE, NO_SOURCE, TOO_LONG, step
+from cqs.service.moves.runner import BUG, LEASE_MS, NO_QUEUE, NO_SOURCE, TOO_LONG, step
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
@@ -365,15 +365,19 @@ async def test_cache_that_fails_delays_the_task_only(call: str) -> None:
     assert (await bench.counts(dead)).ready == 0
 
 
-async def test_bug_does_not_end_the_runner() -> None:
+async def test_a_bug_fails_its_task_and_the_others_go_on() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, "one")
+    other_orders, other = await one_pair(bench, "two", suffix="2")
     await move_tasks.start(bench.engine, dead.arn, "", 0)
-    bench.cache.fail("take", ZeroDivisionError("a bug"), times=2)
+    await move_tasks.start(bench.engine, other.arn, "", 0)
+    bench.cache.fail("take", ZeroDivisionError("a bug"))
 
     await carry_out(bench)
 
-    assert await bench.bodies(orders) == ["one"]
+    stored = {task.source.name: (task.status, task.failure) for task in await bench.store.move_tasks()}
+    assert stored == {"dead": (MoveStatus.FAILED, BUG), "dead2": (MoveStatus.COMPLETED, "")}
+    assert [await bench.bodies(queue) for queue in (orders, dead, other_orders)] == [[], ["one"], ["two"]]
 
 
 async def deleted_meanwhile(bench: Bench) -> tuple[list[str], list[str]]:

@@ -51,7 +51,7 @@ class Calls(list):
     @asynccontextmanager
     async def sending(self, *queues):
         """Runs a sender for each queue. At the end they die in the middle of whatever they do."""
-        tasks = [asyncio.create_task(Sender(self.context, queue).run()) for queue in queues]
+        tasks = [Sender(self.context, queue).build_loop().start() for queue in queues]
         try:
             yield
         finally:

@@ -3,20 +3,24 @@
 import asyncio
 from collections import defaultdict
 from itertools import pairwise
+from unittest import mock
 from urllib.parse import urlsplit
 
 import pytest
+from structlog.testing import capture_logs
 
-from cqs.errors import StoreUnavailable, UnsupportedOperation
+from cqs.errors import ServiceUnavailable, StoreUnavailable, UnsupportedOperation
 from cqs.identity import Mode
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service import revisibility
 from cqs.service.topics import subscriptions, topics
-from cqs.service.webhooks import sender
+from cqs.service.webhooks import assignment, sender
 from cqs.service.webhooks.assignment import Assignment
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
 from cqs.topic import CopyOutcome
+from cqs.util.aio import cancel_all
+from cqs.util.failures import Failures
 from tests.cluster import Town
 from tests.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
@@ -265,3 +269,38 @@ async def test_no_webhook_is_made_while_an_older_node_is_alive():
 
     with pytest.raises(UnsupportedOperation, match="newer version of CQS on these nodes: old"):
         await add_webhook(node, await create_topic(node))
+
+
+@pytest.mark.parametrize(
+    ("error", "level"), [(ServiceUnavailable("No."), "warning"), (ZeroDivisionError(), "critical")]
+)
+async def test_a_sender_that_fails_at_every_step_is_a_trouble_until_it_posts_again(bench, monkeypatch, error, level):
+    calls, failures = Calls(bench), Failures(bench.clock.monotonic_s)
+    await prepare(bench, "tea")
+    monkeypatch.setattr(sender.receive, "receive", mock.AsyncMock(side_effect=error))
+
+    with failures.collect(), capture_logs() as logs:
+        task = assignment.build_loop(calls.context).start()
+        await yield_until(failures.list_troubles)
+        assert [one.describe_effects() for one in failures.list_troubles()] == ["Webhooks are not posted."]
+        assert [(line["log_level"], line["work"]) for line in logs] == [(level, "webhook sender")]
+        monkeypatch.undo()
+        await yield_until(lambda: calls and not failures.list_troubles())
+        await cancel_all([task])
+
+    assert not failures.runs
+
+
+@pytest.mark.parametrize(("status", "troubles"), [(500, 0), (lambda _: 1 / 0, 1)])
+async def test_calls_that_meet_a_bug_are_a_trouble_but_a_receiver_that_is_down_is_none(bench, status, troubles):
+    calls, failures = Calls(bench, status), Failures(bench.clock.monotonic_s)
+    _, _, queue = await prepare(bench, "tea")
+
+    with failures.collect(), capture_logs():
+        async with calls.sending(queue):
+            for _ in range(3):
+                await settle()
+                bench.clock.advance_ms(30_000)
+                await revisibility.reveal(bench.engine, shard_of(queue))
+            await settle()
+            assert (len(calls), len(failures.list_troubles())) == (4, troubles)
