@@ -81,7 +81,7 @@ from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.util.aio import wait_for_any
 from cqs.util.disclosure import Refusal
-from cqs.util.failures import Failures, find_failures
+from cqs.util.failures import Failures
 from cqs.util.loops import Loop
 from cqs.util.resolver import RESOLVER
 from cqs.util.tasks import keep_running
@@ -264,10 +264,10 @@ class _Server:
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post = assignment.build_loop(SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
-        refresh = [] if mode is Mode.OPEN else [self.auth.credentials.run, self.auth.credentials.usage.run]
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.reloader.run)]
-        own.append(self.readiness.build_loop().run())
-        own += [keep_running(SystemClock(), loop) for loop in (self.keys.run, *self.backend.list_loops())]
+        own = [self.readiness.build_loop().run(), self.reloader.build_loop().run(), self.keys.build_loop().run()]
+        if mode is not Mode.OPEN:
+            own += [self.auth.credentials.build_loop().run(), self.auth.credentials.usage.build_loop().run()]
+        own += [keep_running(SystemClock(), loop) for loop in self.backend.list_loops()]
         own += [loop.run() for loop in (post, self.secrets.build_loop(), self.runs.build_loop())]
         if self.journal is not None:
             own += [one(self.engine, self.journal).build_loop().run() for one in (OldestRecorder, CensusRecorder)]
@@ -296,9 +296,9 @@ async def serve(
             loaded, sockets, certificate, backend.shared_clock or clock, stop, on_serving, worker, uploader, extend_site
         )
         async with uploader or contextlib.nullcontext(), contextlib.AsyncExitStack() as stack:
-            stack.callback(asyncio.create_task(keep_running(SystemClock(), RESOLVER.run)).cancel)
+            stack.callback(RESOLVER.build_loop().start().cancel)
             if certificate is not None:
-                stack.callback(asyncio.create_task(keep_running(SystemClock(), certificate.follow_renewals)).cancel)
+                stack.callback(certificate.build_loop().start().cancel)
             if backend.election is None:
                 code = await _serve_store(process, backend)
             else:
@@ -333,8 +333,8 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
         wiring.watch_uploader(gateway.engine.metrics, process.uploader)
         gateway.engine.metrics.watch(UNRESOLVED_NAMES, lambda: len(RESOLVER.list_failures()))
         stack.push_async_callback(gateway.stop)
-        for work in (announce_stop(), keep_running(SystemClock(), changes.run)):
-            stack.callback(asyncio.create_task(work).cancel)
+        stack.callback(asyncio.create_task(announce_stop()).cancel)
+        stack.callback(changes.build_loop().start().cancel)
         code = await _serve_terms(process, backend, pair)
         gateway.announce_stop()
         stack.callback(asyncio.create_task(election.win()).cancel)  # It only sees who does.
@@ -371,8 +371,7 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     def find_trouble() -> str:
         keys = KeyWatch(process.loaded, KeyRing(master=build_configured_cipher(config)))
         parts = gateway.peers, pair.changes, certificate, process.uploader, keys
-        troubles = [part.trouble for part in parts if part is not None and part.trouble]
-        return " ".join([*troubles, *(one.describe() for one in find_failures().list_troubles())])
+        return " ".join(part.trouble for part in parts if part is not None and part.trouble)
 
     banner = wiring.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))

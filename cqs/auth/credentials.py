@@ -23,6 +23,7 @@ from cqs.errors import CqsError, ServiceUnavailable
 from cqs.identity import AccessKey, Caller, Credential, Identities, User
 from cqs.store.identity import IdentityStore
 from cqs.util.aio import with_timeout
+from cqs.util.loops import Loop
 
 REFRESH_MS = 1_000
 STALE_MS_MAX = 5_000
@@ -121,16 +122,9 @@ class Credentials:
             with contextlib.suppress(CqsError, TimeoutError):
                 await with_timeout(CATCH_UP_S_MAX, self._poll_if_outdated())
 
-    async def run(self) -> None:
-        """Refreshes every REFRESH_MS, for ever. Store errors are logged once per outage."""
-        while True:
-            await asyncio.sleep(REFRESH_MS / 1_000)
-            had_failed = self._has_failed
-            try:
-                await self.refresh()
-            except CqsError as error:
-                if not had_failed:
-                    _log.error("access_keys_unknown", reason=str(error))
+    def build_loop(self) -> Loop:
+        effect, events = "Signed calls are refused.", ("access_keys_unknown", "background_work_resumed")
+        return Loop("access keys", effect, self.refresh, REFRESH_MS / 1_000, events=events)
 
     async def _read_key_ids(self) -> set[str]:
         await self.refresh()

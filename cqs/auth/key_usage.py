@@ -7,7 +7,6 @@ or when two servers save at once, a time may be too early by about a minute.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Collection
 
 import structlog
@@ -15,10 +14,13 @@ import structlog
 from cqs.errors import CqsError
 from cqs.store.identity import IdentityStore
 from cqs.util.aio import with_timeout
+from cqs.util.failures import report_progress
+from cqs.util.loops import Loop
 
 SAVE_S = 60.0
 STOP_S_MAX = 1.0
 KEYS_PER_WRITE = 100
+_NOT_SAVED = "key_usage_not_saved"
 _log = structlog.get_logger("cqs.credentials")
 
 
@@ -39,22 +41,21 @@ class KeyUsage:
         stored = await self._store.read_key_usage()
         return stored | {key_id: max(at_ms, stored.get(key_id, 0)) for key_id, at_ms in unsaved.items()}
 
-    async def run(self) -> None:
-        """Saves for ever."""
-        while True:
-            await asyncio.sleep(SAVE_S)
-            await self.save(SAVE_S)
+    def build_loop(self) -> Loop:
+        effect, events = "The last use of access keys is not saved.", (_NOT_SAVED, "background_work_resumed")
+        return Loop("key usage", effect, self._save, SAVE_S, events=events)
 
-    async def save(self, timeout_s: float = STOP_S_MAX) -> None:
-        """Writes the unsaved times to the store. Also forgets deleted keys. A failure is logged, and the times stay for
-        the next call."""
+    async def save(self) -> None:
+        """Saves once more at a stop, within STOP_S_MAX. A failure is only logged."""
         try:
-            if self.unsaved_ms:
-                await with_timeout(timeout_s, self._save(dict(self.unsaved_ms)))
+            await with_timeout(STOP_S_MAX, self._save())
         except (CqsError, TimeoutError) as error:
-            _log.warning("key_usage_not_saved", reason=str(error) or "The store did not answer in time.")
+            _log.warning(_NOT_SAVED, reason=str(error) or "The store did not answer in time.")
 
-    async def _save(self, times: dict[str, int]) -> None:
+    async def _save(self) -> None:
+        """Writes the unsaved times to the store, and forgets deleted keys. After an error the times stay unsaved."""
+        if not (times := dict(self.unsaved_ms)):
+            return
         stored = await self._store.read_key_usage()
         known = await self._read_key_ids()  # Second, or a key that is new to this server would pass for deleted.
         changes: dict[str, int | None] = {key_id: ms for key_id, ms in times.items() if ms > stored.get(key_id, 0)}
@@ -62,6 +63,7 @@ class KeyUsage:
         ordered = sorted(changes.items())
         for start in range(0, len(ordered), KEYS_PER_WRITE):
             await self._store.save_key_usage(dict(ordered[start : start + KEYS_PER_WRITE]))
+            report_progress()
         for key_id, at_ms in times.items():
             if self.unsaved_ms.get(key_id) == at_ms:
                 del self.unsaved_ms[key_id]

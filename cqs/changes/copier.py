@@ -16,6 +16,7 @@ from cqs.changes.log import find_current, read_newest_first, to_row
 from cqs.errors import CqsError
 from cqs.store.interface import ChangeTable
 from cqs.util.files import held
+from cqs.util.loops import Loop
 
 COPY_S = 5.0
 NOTE = "copied"
@@ -34,15 +35,15 @@ class ChangeCopier:
         """The current file's inode and size before the last copy."""
         self.trouble = ""
 
-    async def run(self) -> None:
-        """Copies for ever."""
-        while True:
-            try:
-                await self.copy()
-                self.trouble = ""
-            except (OSError, CqsError) as error:
-                self.trouble = f"The change log in the database may lack lines of {self._directory}: {error}"
-            await asyncio.sleep(COPY_S)
+    def build_loop(self) -> Loop:
+        return Loop("change log copy", "The change log in the database may lack lines.", self._try, COPY_S, first_s=0)
+
+    async def _try(self) -> None:
+        try:
+            await self.copy()
+            self.trouble = ""
+        except (OSError, CqsError) as error:
+            self.trouble = f"The change log in the database may lack lines of {self._directory}: {error}"
 
     async def copy(self) -> None:
         """Adds the recent lines to the table, if any was written since the last copy. Raises OSError, StoreUnavailable,

@@ -71,14 +71,13 @@ def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
         if state is None:
             return [_to_finding(refused)]
         part, to_do = f"port {listening.port}", "see the server's log"
-        if state.get("reason", "").startswith(STANDING_BY):
-            return [ok(part, "a CQS server listens on it, and stands by")]
-        if "reason" in state:
+        is_standby = state.get("reason", "").startswith(STANDING_BY)
+        if "reason" in state and not is_standby:
             return [error(part, f"the CQS server on it is not ready: {state['reason']}", to_do)]
         troubles = [
             warning(part, f"the CQS server on it is degraded: {one}", to_do) for one in state.get("troubles", ())
         ]
-        return troubles or [ok(part, "a CQS server listens on it")]
+        return troubles or [ok(part, "a CQS server listens on it" + (", and stands by" if is_standby else ""))]
     return []
 
 

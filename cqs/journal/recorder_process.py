@@ -23,6 +23,7 @@ from cqs.journal.options import JournalOptions
 from cqs.journal.records import GOODBYE, Orphans, unpack_report
 from cqs.util.aio import with_timeout
 from cqs.util.child_process import Child
+from cqs.util.loops import Loop
 
 FLUSH_S = 0.1
 RESTART_S = 1.0
@@ -49,7 +50,7 @@ class RecorderProcess:
         self._opening: asyncio.Future[str] | None = None
         self._ending: asyncio.Future[None] | None = None
         self._is_goodbye_said = False
-        self._timer: asyncio.TimerHandle | None = None
+        self._ticking: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop
 
     @property
@@ -69,6 +70,7 @@ class RecorderProcess:
         if trouble:
             await self.close()
             raise CannotStart(f"The journal can't be written to {self._rules.folder}: {trouble}.")
+        self._ticking = Loop("journal flush", "Events do not reach the journal's files.", self._tick, FLUSH_S).start()
         self._tick()
 
     async def close(self) -> None:
@@ -84,9 +86,9 @@ class RecorderProcess:
         spool.close()
 
     async def _stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        if self._ticking is not None:
+            self._ticking.cancel()
+            self._ticking = None
             if self._child is None:
                 self._start()
         if self._child is None:
@@ -118,7 +120,6 @@ class RecorderProcess:
             _log.error("journal_recorder_not_started", reason=error.strerror)
 
     def _tick(self) -> None:
-        self._timer = self._loop.call_later(FLUSH_S, self._tick)
         if self._child is None and self._loop.time() - self._started_s >= RESTART_S:
             self._start()
         self._on_tick()

@@ -8,6 +8,7 @@ the files that it wrote while it was active.
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,8 @@ from cqs.clock import Clock
 from cqs.journal.archive import open_archive
 from cqs.journal.uploading import Backlog
 from cqs.util.child_process import Child
+from cqs.util.failures import report_progress
+from cqs.util.loops import DONE, Loop, Pause
 
 RESTART_S = 1.0
 STOP_S_MAX = 120.0
@@ -38,8 +41,8 @@ class Uploader:
         self._url = url
         self._clock = clock
         self._child: Child | None = None
-        self._is_stopping = False
-        self._running: asyncio.Task[bool]
+        self._is_stopping = self._is_complete = False
+        self._running: asyncio.Task[None]
         self._logged_failure, self._logged_ms = "", 0
         self.backlog = Backlog()
 
@@ -60,28 +63,27 @@ class Uploader:
         with suppress(OSError):  # The process fails in the same way, which is logged.
             for warning in open_archive(self._url).warnings:
                 _log.warning("journal_variable_unused", reason=warning)
-        self._running = asyncio.create_task(self._keep_running())
+        effect = "The event journal is not uploaded."
+        self._running = Loop("journal upload", effect, self._upload, RESTART_S, first_s=0).start()
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self._is_stopping = True
         self._say_goodbye()
-        try:
-            is_complete = await asyncio.wait_for(self._running, STOP_S_MAX)
-        except TimeoutError:
-            is_complete = False
-        if not is_complete:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._running, STOP_S_MAX)
+        if not self._is_complete:
             reason = self.backlog.failure or "the storage is slow"
             _log.error("journal_not_uploaded", folder=str(self._folder), bytes=self.backlog.size, reason=reason)
 
-    async def _keep_running(self) -> bool:
-        """Restarts the process whenever it ends. After the stop, returns whether everything was uploaded."""
-        while True:
-            failure = await self._run_process()
-            if self._is_stopping:
-                return not failure
-            self._note(Backlog(self.backlog.size, self.backlog.oldest_ms or self._clock.now_ms(), failure))
-            await asyncio.sleep(RESTART_S)
+    async def _upload(self) -> Pause | None:
+        """Runs the process, which ends only at the stop or by a failure."""
+        failure = await self._run_process()
+        if self._is_stopping:
+            self._is_complete = not failure
+            return DONE
+        self._note(Backlog(self.backlog.size, self.backlog.oldest_ms or self._clock.now_ms(), failure))
+        return None
 
     async def _run_process(self) -> str:
         """Runs the process once, to its end. Returns how it failed, or ""."""
@@ -117,3 +119,4 @@ class Uploader:
         elif self.backlog.failure and not backlog.failure:
             _log.info("journal_upload_resumed", url=self._url)
         self.backlog = backlog
+        report_progress(math.inf if backlog.oldest_ms else 0)  # While files wait, `trouble` tells of a hang.

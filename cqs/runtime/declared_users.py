@@ -5,6 +5,7 @@ what to change."""
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -22,9 +23,13 @@ from cqs.errors import ConfigError, CqsError
 from cqs.runtime.backends import find_backend
 from cqs.runtime.mounted_files import POLL_S, MountedFiles
 from cqs.service.engine import Engine
-from cqs.util.aio import with_timeout
+from cqs.util.aio import wait_for_any
+from cqs.util.failures import report_progress
+from cqs.util.loops import DONE, Loop, Pause
 
 RETRY_S = 5.0
+APPLY_S_MAX = 600.0
+"""How long a reload may take before it counts as hanging. Each new password takes a slow hash."""
 _ACTION = "ApplyUsersFile"
 _NOT_APPLIED = "An entry of the users file is not applied. The log and `cqs doctor` say which, and why."
 """The trouble that /ready shows. It names no user or key, since anybody may read /ready."""
@@ -66,37 +71,43 @@ class Reloader:
         self._mounted = MountedFiles(with_home(name)) if name else MountedFiles()
 
     async def start(self) -> None:
-        """Applies the file, or leaves that to `run` if others keep changing users. Raises as `apply`."""
+        """Applies the file, or leaves that to the loop if others keep changing users. Raises as `apply`."""
         try:
             await self._declare()
         except Contended:
             self.requested.set()
 
-    async def run(self) -> None:
-        """Applies the file again whenever that is due. A bad file is reported and changes nothing; a store that fails
+    def build_loop(self) -> Loop:
+        return Loop("users file", "Edits of the users file are not applied.", self._reload, 0, step_s_max=APPLY_S_MAX)
+
+    async def _reload(self) -> Pause | None:
+        """Waits until the file is due, and applies it. A bad file is reported and changes nothing; any other failure
         is tried again."""
-        while self.config.security.users_file:
-            await self._wait_for_change()
-            try:
-                await self._declare()
-            except CqsError as error:
-                self.trouble = f"The users file was not reloaded, so its edits are not in effect: {error}"
-                _log.error("users_file_not_reloaded", reason=str(error))
-                if isinstance(error, ConfigError):
-                    await self.engine.change_log.write(_build_actor(self.accounts), _ACTION, Change(error=str(error)))
-                else:
-                    await asyncio.sleep(RETRY_S)
-                    self.requested.set()
-            else:
-                _log.info("users_file_reloaded")
+        if not self.config.security.users_file:
+            return DONE
+        await self._wait_for_change()
+        try:
+            await self._declare()
+        except CqsError as error:
+            self.trouble = f"The users file was not reloaded, so its edits are not in effect: {error}"
+            _log.error("users_file_not_reloaded", reason=str(error))
+            if not isinstance(error, ConfigError):
+                self.requested.set()
+                return Pause(RETRY_S)
+            await self.engine.change_log.write(_build_actor(self.accounts), _ACTION, Change(error=str(error)))
+        except Exception:
+            self.requested.set()
+            raise
+        else:
+            _log.info("users_file_reloaded")
+        return None
 
     async def _wait_for_change(self) -> None:
-        if not self._mounted:
-            await self.requested.wait()
+        report_progress(math.inf)
         while not (self._mounted.poll() or self.requested.is_set()):
-            with suppress(TimeoutError):
-                await with_timeout(POLL_S, self.requested.wait())
+            await wait_for_any(self.requested, wait_s=POLL_S if self._mounted else None)
         self.requested.clear()
+        report_progress()
 
     def _refuse_emptied_secret(self) -> None:
         """Raises ConfigError if the file has become empty. A script that fails to fill a Secret leaves an empty file,

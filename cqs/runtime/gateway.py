@@ -20,6 +20,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 from aiohttp import hdrs, web
@@ -49,14 +50,15 @@ from cqs.metrics.declarations import (
     SYNCHRONOUS_REPLICA,
     TAKEOVERS,
 )
-from cqs.runtime import identities, mounts, wiring
+from cqs.runtime import identities, mounts, standby, wiring
 from cqs.runtime.disabled_routes import explain_disabled
 from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
 from cqs.store.election import Election, count_standbys
-from cqs.util.disclosure import Refusal, may_see_details, redact_refusal
-from cqs.util.tasks import keep_running
+from cqs.util.disclosure import SEE_LOG, Refusal, may_see_details, redact_refusal
+from cqs.util.failures import find_failures
+from cqs.util.loops import Loop
 
 HAND_OVER_S = 1.0
 """How long a term that ends waits for its requests in progress."""
@@ -99,10 +101,13 @@ class Gateway:
         if certificate is not None:
             engine.metrics.watch(CERTIFICATE_EXPIRY, lambda: certificate.expires_s)
         credentials = identities.build_empty_credentials(clock)
+        list_troubles = partial(standby.list_failing_work, find_failures(), self._election)
         site = Site(
             wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
             why_not_ready=self.refuse,
             why_not_accepting=self.explain_not_accepting,
+            troubles=list_troubles,
+            public_troubles=lambda: [f"Problem with: background work. {SEE_LOG}"] if list_troubles() else [],
             metrics_token=config.monitoring.metrics_token,
             build_mounts=self._build_mounts,
             facts={"auth": config.security.auth, "role": "standby"},
@@ -117,14 +122,14 @@ class Gateway:
         await self.http.start(sockets, stop_s_max=config.bounds.stop_timeout_ms / 1_000, tls=tls)
         self._served_s = time.monotonic()
         if self.peer_key:
-            self._loops = [asyncio.create_task(keep_running(clock, loop)) for loop in (self.peers.run, self._watch)]
+            effect = "The pair does not notice when clients reach only its standby."
+            watch = Loop("partition watch", effect, self._watch, WATCH_S, first_s=0)
+            self._loops = [self.peers.build_loop().start(), watch.start()]
 
-    async def _watch(self) -> None:
-        while True:
-            if self._can_place_call():
-                self._served_s = time.monotonic()
-            self._partition.check(is_serving=self._is_serving(), is_holding=self._relay.held_count > 0)
-            await asyncio.sleep(WATCH_S)
+    def _watch(self) -> None:
+        if self._can_place_call():
+            self._served_s = time.monotonic()
+        self._partition.check(is_serving=self._is_serving(), is_holding=self._relay.held_count > 0)
 
     async def _build_mounts(self) -> Mounts:
         config = self._config

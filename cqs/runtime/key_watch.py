@@ -4,7 +4,6 @@ otherwise serve until its next start, and only then fail."""
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from pathlib import Path
 
 from cqs.auth.encryption import Cipher, read_master_keys
@@ -14,6 +13,8 @@ from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import ConfigError, StoreUnavailable
 from cqs.identity import Identities
 from cqs.runtime.backends import find_backend
+from cqs.util.failures import report_failure
+from cqs.util.loops import Loop
 
 CHECK_S = 5.0
 PLAIN_TEXT = "the store has been encrypting messages, but encrypt_messages is off, so new ones are stored in plain text"
@@ -46,14 +47,14 @@ class KeyWatch:
         self.trouble = self._find_trouble()
         """What is wrong, as sentences, or "" if nothing is."""
 
-    async def run(self) -> None:
-        while True:
-            await asyncio.sleep(CHECK_S)
-            await self.check()
+    def build_loop(self) -> Loop:
+        return Loop("encryption keys", "Lost or changed encryption keys are not noticed.", self.check, CHECK_S)
 
     async def check(self) -> None:
-        with suppress(StoreUnavailable):  # That is a trouble of its own.
+        try:
             await self._ring.refresh()
+        except StoreUnavailable as error:
+            report_failure(error)
         self.trouble = await asyncio.to_thread(self._find_trouble)
 
     def find_file_problem(self, *, must_be_first: bool = False) -> str:

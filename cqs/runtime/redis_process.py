@@ -20,6 +20,7 @@ import structlog
 
 from cqs.errors import CannotStart
 from cqs.util import system
+from cqs.util.loops import Loop
 from cqs.util.scratch import Scratch
 
 PROGRAMS = ("redis-server", "valkey-server")
@@ -81,13 +82,9 @@ class PrivateRedis:
 
     def watched(self) -> PrivateRedis:
         """Starts a task that restarts the server whenever it dies, until `stop`. Returns this object."""
-        self._watch = asyncio.create_task(self._watch_process())
+        effect = "The private Redis server is not restarted if it ends."
+        self._watch = Loop("private redis", effect, self.restart_if_dead, RESTART_S).start()
         return self
-
-    async def _watch_process(self) -> None:
-        while True:
-            await asyncio.sleep(RESTART_S)
-            self.restart_if_dead()
 
     def stop(self) -> None:
         """Ends the server, and removes its folder. Idempotent."""

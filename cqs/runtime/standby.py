@@ -11,7 +11,8 @@ import asyncio
 import hashlib
 import socket
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
 import structlog
@@ -24,13 +25,15 @@ from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Identities, Mode
 from cqs.runtime import backends, declared_users, identities, wiring
+from cqs.runtime.readiness import CHECK_S
 from cqs.runtime.sealing import require_encryption
 from cqs.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.store.interface import PairServer, Store
 from cqs.store.scans import StoreScans
-from cqs.util.failures import report_failure
+from cqs.util.failures import HANG, STORE, Failures, find_failures, isolate, report_progress
+from cqs.util.loops import DONE, Loop, Pause
 
 REHEARSE_S, RETRY_S = 15.0, 1.0
 """The pause between two rehearsals, and after one that has failed."""
@@ -86,9 +89,15 @@ async def wait_for_term(
 ) -> None:
     """Rehearses until the election is won. `find_trouble` returns any further problem to report to the other
     servers. With `has_intents`, it settles those that this server's last term left open."""
-    tasks = [asyncio.create_task(_keep_rehearsing(config, backend, election, find_trouble))]
+    rehearsals = _Rehearsals(config, backend, election, find_trouble)
+    loops = [
+        Loop("rehearsal", "Nothing checks that this standby can take over.", rehearsals.step, RETRY_S, first_s=0),
+        Loop("standby health", "The active server does not learn of this one's problems.", rehearsals.share, CHECK_S),
+    ]
     if has_intents:
-        tasks.append(asyncio.create_task(_keep_settling(config, backend)))
+        effect = "The journal lacks the outcome of this server's last calls."
+        loops.append(Loop("standby settling", effect, partial(_try_settling, config, backend), REHEARSE_S, first_s=0))
+    tasks = [loop.start() for loop in loops]
     try:
         await election.win()
     finally:
@@ -97,15 +106,20 @@ async def wait_for_term(
         await asyncio.wait(tasks)
 
 
-async def _keep_settling(config: Config, backend: Backend) -> None:
+def list_failing_work(failures: Failures, election: Election) -> list[str]:
+    """Describes the background work of a standby that keeps failing. An outage of the database says everything."""
+    if not election.is_store_reached:
+        failures.excuse(STORE, HANG)
+    return [one.describe() for one in failures.list_troubles()]
+
+
+async def _try_settling(config: Config, backend: Backend) -> Pause | None:
     """Settles the journal's open intents, which the active server can't see. If a term begins first, that does it."""
-    while True:
-        try:
-            async with backend.borrow_store() as store:
-                return await _settle(config, store, backend.shared_clock or SystemClock())
-        except Exception as error:
-            _log.debug("settling_postponed", reason=report_failure(error))
-        await asyncio.sleep(REHEARSE_S)
+    with isolate("", "settling_postponed"):  # Each attempt begins a file, so the next one waits for the whole period.
+        async with backend.borrow_store() as store:
+            await _settle(config, store, backend.shared_clock or SystemClock())
+        return DONE
+    return None
 
 
 async def _settle(config: Config, store: Store, clock: Clock) -> None:
@@ -116,6 +130,7 @@ async def _settle(config: Config, store: Store, clock: Clock) -> None:
         await journal.open()
         while not settler.is_done:
             await settler.step()
+            report_progress()
             await asyncio.sleep(RETRY_S)
     finally:
         closing = asyncio.create_task(journal.close())
@@ -125,40 +140,54 @@ async def _settle(config: Config, store: Store, clock: Clock) -> None:
             await closing  # Also if a term begins just now, which opens the journal again.
 
 
-async def _keep_rehearsing(
-    config: Config, backend: Backend, election: Election, find_trouble: Callable[[], str]
-) -> None:
-    """Rehearses the takeover for ever, and publishes each outcome. A server whose rehearsal is slow does not count as a
-    standby, but takes over all the same: late is better than never."""
-    loop = asyncio.get_running_loop()
-    clock = backend.shared_clock or SystemClock()
+@dataclass(slots=True)
+class _Rehearsals:
+    """Rehearses the takeover, and publishes each outcome. A server whose rehearsal is slow does not count as a standby,
+    but takes over all the same: late is better than never."""
 
-    def publish(health: StandbyHealth) -> None:
+    config: Config
+    backend: Backend
+    election: Election
+    find_trouble: Callable[[], str]
+    _trouble: str = ""
+    """What the last rehearsal has found."""
+    _steps_left: int = 0
+
+    async def step(self) -> None:
+        """Rehearses if that is due, or if an unfit active server waits for a fresh proof. Call it every RETRY_S."""
+        self._steps_left -= 1
+        if self._steps_left > 0 and not any(one.is_active and not one.is_fit for one in self.election.servers):
+            return
+        clock = self.backend.shared_clock or SystemClock()
+        self._steps_left, began_s, began_ms = 0, clock.monotonic_s(), clock.now_ms()
+        late = asyncio.get_running_loop().call_later(REHEARSAL_S_MAX, self._publish, StandbyHealth(trouble=_SLOW))
+        try:
+            troubles = [*await _rehearse(self.config, self.backend), self.find_trouble()]
+        except CqsError as error:
+            self._publish(StandbyHealth(failure=str(error)))
+        except Exception as error:
+            self._publish(StandbyHealth(failure=f"unexpected {type(error).__name__}"))
+            raise
+        else:
+            if (took_s := clock.monotonic_s() - began_s) < REHEARSAL_S_MAX:
+                self._publish(StandbyHealth(True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
+            self._steps_left = round(max(REHEARSE_S, PAUSE_FACTOR * took_s) / RETRY_S)
+        finally:
+            late.cancel()
+
+    def share(self) -> None:
+        """Publishes the present state of background work, even if the rehearsals have stopped."""
+        self._publish(self.election.health._replace(trouble=self._trouble))
+
+    def _publish(self, health: StandbyHealth) -> None:
+        election, self._trouble = self.election, health.trouble
+        troubles = health.trouble, *list_failing_work(find_failures(), election)
+        health = health._replace(trouble=" ".join(filter(None, troubles)))
         if (reason := health.failure or health.trouble) and health[:3] != election.health[:3]:
             _log.warning("rehearsal_failed" if not health.is_proved else "trouble", reason=reason)
         elif health.is_proved and not election.health.is_proved:
             _log.info("rehearsed")
         election.health = health
-
-    while True:
-        began_s, began_ms = clock.monotonic_s(), clock.now_ms()
-        late = loop.call_later(REHEARSAL_S_MAX, publish, StandbyHealth(trouble=_SLOW))
-        try:
-            troubles = [*await _rehearse(config, backend), find_trouble()]
-        except Exception as error:
-            publish(StandbyHealth(failure=report_failure(error)))
-            pause_s = RETRY_S
-        else:
-            took_s = clock.monotonic_s() - began_s
-            if took_s < REHEARSAL_S_MAX:
-                publish(StandbyHealth(is_proved=True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
-            pause_s = max(REHEARSE_S, PAUSE_FACTOR * took_s)
-        finally:
-            late.cancel()
-        for _ in range(round(pause_s / RETRY_S)):
-            await asyncio.sleep(RETRY_S)
-            if any(one.is_active and not one.is_fit for one in election.servers):  # It waits for a fresh proof.
-                break
 
 
 async def _rehearse(config: Config, backend: Backend) -> list[str]:

@@ -31,6 +31,7 @@ from cqs.runtime import gc_tuning
 from cqs.runtime.banner import Banner
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
 from cqs.util import system
+from cqs.util.retry import Backoff
 from cqs.util.scratch import Scratch
 
 
@@ -93,12 +94,12 @@ class _Slot:
         self.began_s = 0.0
         self.due_s: float | None = None
         """When the slot's next process starts, or None while one runs."""
-        self.backoff_s = BACKOFF_S_MIN
+        self.backoff = Backoff(BACKOFF_S_MIN, BACKOFF_S_MAX)
         self.ready: int | None = None
 
     def back_off(self, now_s: float) -> float:
         """Schedules the slot's next process after a failure, and returns the delay in seconds."""
-        backoff_s, self.backoff_s = self.backoff_s, min(self.backoff_s * 2, BACKOFF_S_MAX)
+        backoff_s = self.backoff.take_s()
         self.due_s = now_s + backoff_s
         return backoff_s
 
@@ -245,7 +246,7 @@ class Supervisor:
         now_s = time.monotonic()
         code = os.waitstatus_to_exitcode(status)
         if code == 0 or now_s - slot.began_s >= HEALTHY_S:
-            slot.backoff_s = BACKOFF_S_MIN
+            slot.backoff.reset()
         backoff_s = slot.back_off(now_s)
         if code == 0:
             slot.due_s, backoff_s = now_s, 0.0

@@ -10,7 +10,6 @@ A context in use is never modified, so files that are only half written do no ha
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import hashlib
@@ -27,6 +26,7 @@ from cqs.config.settings import Listening
 from cqs.config.tls_files import find_pair, load_chain
 from cqs.errors import ConfigError
 from cqs.runtime.mounted_files import POLL_S, MountedFiles
+from cqs.util.loops import DONE, Loop, Pause
 
 _DAY_S = 86_400
 _SKEW_S = 300
@@ -42,7 +42,7 @@ class Certificate:
         """Loads the certificate and its key. Raises ConfigError if the files are unusable."""
         self._cert = cert
         self._key = key
-        self._mounted = MountedFiles(cert, key)
+        self._mounted, self._is_renewed = MountedFiles(cert, key), False
         self._load()
         self.context = self._read()
         """The context for the listening socket. Each handshake switches from it to the current certificate."""
@@ -71,15 +71,19 @@ class Certificate:
     def reload_if_renewed(self) -> None:
         """Reloads the files if their mounted Secret was renewed since the last call, unless they are unusable or have
         expired."""
-        if self._mounted.poll():
+        self._is_renewed |= self._mounted.poll()
+        if self._is_renewed:
             self.try_reload()
+            self._is_renewed = False
 
-    async def follow_renewals(self) -> None:
-        """Reloads the certificate whenever it is renewed. Runs for ever if the files are those of a mounted Secret, and
-        otherwise returns."""
-        while self._mounted:
+    def build_loop(self) -> Loop:
+        """Returns the loop that follows renewals. It ends at once unless the files are those of a mounted Secret."""
+
+        def follow() -> Pause | None:
             self.reload_if_renewed()
-            await asyncio.sleep(POLL_S)
+            return None if self._mounted else DONE
+
+        return Loop("certificate renewal", "Renewed certificates are not loaded.", follow, POLL_S, first_s=0)
 
     def _load(self, *, must_be_valid: bool = False) -> None:
         context, first = self._read(), _read_first(self._cert)

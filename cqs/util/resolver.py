@@ -24,6 +24,7 @@ from typing import TypeVar
 import structlog
 
 from cqs.clock import Clock, SystemClock
+from cqs.util.loops import Loop
 from cqs.util.net import parse_address
 
 PROMPT_S, FIRST_S = 0.25, 60.0
@@ -65,6 +66,7 @@ class Resolver:
         self._clock = clock
         self._names: dict[str, _Name] = {}
         self._lock = threading.RLock()
+        self._logged: dict[str, str] = {}
 
     async def resolve(self, host: str, first_s: float = FIRST_S) -> tuple[str, ...]:
         """Returns the host's addresses, at least one. Waits until the name's first look-up is `first_s` old. Raises
@@ -107,19 +109,19 @@ class Resolver:
             return ""
         return f"{name.failure}, so its last known address was tried ({', '.join(name.addresses)})"
 
-    async def run(self) -> None:
-        """For ever, refreshes the names in use, and logs those that begin or cease to fail."""
-        logged: dict[str, str] = {}
-        while True:
-            await asyncio.sleep(REFRESH_S)
-            before, logged = logged, {}
-            for host, name in self._list_used().items():
-                failure = logged[host] = name.failure
-                if failure and failure != before.get(host):
-                    _log.warning("name_unresolved", host=host, reason=failure, last_known=list(name.addresses))
-                elif before.get(host) and not failure:
-                    _log.info("name_resolved", host=host, addresses=list(name.addresses))
-                self._begin(host, name)
+    def build_loop(self) -> Loop:
+        return Loop("host names", "Failures of DNS may go unnoticed.", self._refresh, REFRESH_S)
+
+    def _refresh(self) -> None:
+        """Looks up the names in use again, and logs those that begin or cease to fail."""
+        before, self._logged = self._logged, {}
+        for host, name in self._list_used().items():
+            failure = self._logged[host] = name.failure
+            if failure and failure != before.get(host):
+                _log.warning("name_unresolved", host=host, reason=failure, last_known=list(name.addresses))
+            elif before.get(host) and not failure:
+                _log.info("name_resolved", host=host, addresses=list(name.addresses))
+            self._begin(host, name)
 
     def _list_used(self) -> dict[str, _Name]:
         since_s = self._clock.monotonic_s() - IN_USE_S

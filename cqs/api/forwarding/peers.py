@@ -17,7 +17,8 @@ from cqs.auth.encryption import Cipher
 from cqs.clock import Clock
 from cqs.store.election import Election
 from cqs.store.interface import PairServer
-from cqs.util.aio import wait_for_any
+from cqs.util.failures import isolate
+from cqs.util.loops import Loop, Pause
 
 PROBE_S, SEARCH_S = 1.0, 0.05
 """The time between two probes of a server: normally, and while calls wait for an active server."""
@@ -91,21 +92,27 @@ class Peers:
         """Has the other servers probed soon."""
         self._is_wanted.set()
 
-    async def run(self) -> None:
-        """Probes for ever. Each server has its own task, so that one that hangs delays no other."""
-        try:
-            while True:
-                self._is_wanted.clear()
-                self.follow_election()
-                for link in self._links.values():
-                    if link not in self._probes or self._probes[link].done():
-                        self._probes[link] = asyncio.create_task(link.probe(self.purpose))
-                await asyncio.sleep(SEARCH_S)
-                if self.purpose is Purpose.PROBE:
-                    await wait_for_any(self._is_wanted, wait_s=PROBE_S - SEARCH_S)
-        finally:
-            for key in list(self._links):
-                self._forget(key)
+    def build_loop(self) -> Loop:
+        effect, period_s = "Calls may not be passed on to the active server.", PROBE_S - SEARCH_S
+        return Loop("peer probes", effect, self._probe, period_s, first_s=0, wake=self._is_wanted, on_stop=self._close)
+
+    async def _probe(self) -> Pause | None:
+        """Begins a probe of each server, in a task of its own, so that one that hangs delays no other."""
+
+        async def probe(link: Link) -> None:
+            with isolate(link.server.name):
+                await link.probe(self.purpose)
+
+        self.follow_election()
+        for link in self._links.values():
+            if link not in self._probes or self._probes[link].done():
+                self._probes[link] = asyncio.create_task(probe(link))
+        await asyncio.sleep(SEARCH_S)
+        return None if self.purpose is Purpose.PROBE else Pause(0)
+
+    def _close(self) -> None:
+        for key in list(self._links):
+            self._forget(key)
 
     def follow_election(self) -> None:
         """Brings the links in line with the servers that the election lists. Calls that a hung server has not answered

@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from cqs.api.http.limits import HttpLimits
+from cqs.util.loops import Loop
 
 READ_MIN = 65_536
 """Bytes that a client must read between two sweeps to count as reading."""
@@ -164,13 +165,10 @@ class Connections:
         if not self._by_address[connection.address]:
             del self._by_address[connection.address]
 
-    async def run(self) -> None:
-        """Sweeps all connections periodically; never returns."""
+    def build_loop(self) -> Loop:
+        effect, now_s = "Idle and stalled connections are not closed.", asyncio.get_running_loop().time
         period_s = min(SWEEP_S_MAX, self._limits.header_s_max / SWEEPS_PER_DEADLINE)
-        loop = asyncio.get_running_loop()
-        while True:
-            await asyncio.sleep(period_s)
-            self.sweep(loop.time())
+        return Loop("connection deadlines", effect, lambda: self.sweep(now_s()), period_s)
 
     def sweep(self, now_s: float) -> None:
         """Lets every connection check its own deadline."""

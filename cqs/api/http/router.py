@@ -233,6 +233,8 @@ def _health_response(problem: str, facts: Mapping[str, str], troubles: Sequence[
     state: dict[str, object] = {"status": "unavailable", "reason": problem} if problem else {"status": "ok"}
     if troubles and not problem:
         state = {"status": "degraded", "troubles": list(troubles)}
+    elif troubles and facts.get("role") == "standby":  # It is never ready.
+        state["troubles"] = list(troubles)
     return web.json_response({**state, **facts}, status=503 if problem else 200)
 
 

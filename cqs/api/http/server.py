@@ -88,7 +88,7 @@ class HttpServer:
                 self._listening.append(Acceptor(listening, factory))
             else:
                 self._listening.append(Acceptor(listening, factory, pause_s=0.0))
-        self._sweeping = asyncio.create_task(self.connections.run(), name="connections")
+        self._sweeping = self.connections.build_loop().start()
 
     async def load(self, delay_s: float = 0.0) -> None:
         """Loads aiohttp and the mounted applications when a request needs them, or else after `delay_s`. Raises

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import random
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -46,7 +47,10 @@ from cqs.cache.redis.sentinel import find_master
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import with_timeout
-from cqs.util.resolver import RESOLVER
+from cqs.util.failures import record_failure, report_progress, report_success
+from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.resolver import FIRST_S, RESOLVER
+from cqs.util.retry import Backoff
 
 Word = bytes | str | int | float
 Send = Callable[..., "asyncio.Future[Reply]"]
@@ -85,7 +89,8 @@ class Connection:
         self._pending: deque[asyncio.Future[Reply]] = deque()
         self._silent_checks = 0
         self._runner: asyncio.Task[None] | None = None
-        self._lost, self._gained = asyncio.Event(), asyncio.Event()
+        self._backoff = Backoff(RECONNECT_MIN_S, RECONNECT_MAX_S)
+        self._lost, self._gained, self._tried = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._reason, self._is_refused = "not connected yet", False
         self._causes: set[str] = set()
         """The known causes for which the server has refused the last attempt to connect."""
@@ -130,9 +135,9 @@ class Connection:
     async def start(self) -> None:
         """Connects, and reconnects in the background until closed. Returns when connected or after one attempt."""
         self._loop = asyncio.get_running_loop()
-        first = asyncio.Event()
-        self._runner = asyncio.create_task(self._run(first), name=f"redis {self.address}")
-        await first.wait()
+        effect = "A connection to Redis is not renewed."
+        self._runner = Loop("redis connection", effect, self._run, 0, subject=str(self.address)).start()
+        await self._tried.wait()
 
     async def close(self) -> None:
         """Closes the connection for good, and fails outstanding calls. Idempotent."""
@@ -242,34 +247,40 @@ class Connection:
             driver.abort()
         self._lost.set()
 
-    async def _run(self, first: asyncio.Event) -> None:
-        pause_s = RECONNECT_MIN_S
-        while not self._is_closed:
-            driver: Driver | None = None
-            began_s = self._loop.time()
-            try:
-                if self.address.sentinels:
-                    await self._find_master()
-                driver = (await build_pool(self._target)).make_connection()  # type: ignore[no-untyped-call]
-                async with asyncio.timeout(self._timeout_s * 3):
-                    await self._connect(driver)
-                pause_s = RECONNECT_MIN_S
-                first.set()
-                await self._lost.wait()
-            except Exception as error:  # Even a bug, for example in a greeting, must not end the retries.
-                is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
-                reason = in_words(error, self.address) or "timeout while connecting"
-                self._causes = find_causes(error, self.address) if is_refused else set()
-                stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
-                self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
-                if self._loop.time() - began_s >= self._timeout_s / 2:
-                    pause_s = RECONNECT_MIN_S  # The attempt was pause enough, and a stall may end at any moment.
-            finally:
-                if driver is not None:
-                    await driver.disconnect(nowait=True)
-            first.set()
-            await asyncio.sleep(self._rng.random() * pause_s)
-            pause_s = min(pause_s * 2, RECONNECT_MAX_S)
+    async def _run(self) -> Pause:
+        """Tries to connect, and waits until that connection is lost."""
+        if self._is_closed:
+            return DONE
+        driver: Driver | None = None
+        began_s = self._loop.time()
+        report_progress(FIRST_S)  # DNS may take so long.
+        try:
+            if self.address.sentinels:
+                await self._find_master()
+            driver = (await build_pool(self._target)).make_connection()  # type: ignore[no-untyped-call]
+            async with asyncio.timeout(self._timeout_s * 3):
+                await self._connect(driver)
+            self._backoff.reset()
+            self._tried.set()
+            report_success()
+            report_progress(math.inf)
+            await self._lost.wait()
+        except Exception as error:  # Even a bug, for example in a greeting, must close the connection.
+            self._tried.set()
+            is_refused = isinstance(error, CacheUnavailable) and not isinstance(error, ConnectionLost)
+            reason = in_words(error, self.address) or "timeout while connecting"
+            self._causes = find_causes(error, self.address) if is_refused else set()
+            stale = "" if is_refused else RESOLVER.explain_stale(self._target.host)
+            self.give_up(f"{reason}; {stale}" if stale else reason, is_refused=is_refused)
+            if not isinstance(error, CacheUnavailable | RedisError | OSError):
+                record_failure(ConnectionLost(f"Redis {self.address}: {reason}"))  # So it joins that server's trouble.
+            if self._loop.time() - began_s >= self._timeout_s / 2:
+                self._backoff.reset()  # The attempt was pause enough, and a stall may end at any moment.
+        finally:
+            report_progress()
+            if driver is not None:
+                await driver.disconnect(nowait=True)
+        return Pause(self._rng.random() * self._backoff.take_s())
 
     async def _find_master(self) -> None:
         """Asks the Sentinels which server to connect to. While no Sentinel answers, the last master is tried: the

@@ -55,6 +55,7 @@ from cqs.cache.redis.script import Script
 from cqs.cache.redis.sharing import name_guest_index
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.util.loops import Loop
 
 REGAIN_S = 0.5
 LOOK_S = 0.5
@@ -99,7 +100,7 @@ class RedisServer:
         self._loops: list[asyncio.Task[None]] = []
         self._full, self._is_short = "", False
         self._memory_ratio = 0.0
-        self._losses = 0
+        self._losses, self._logged_trouble = 0, ""
 
     @property
     def run_id(self) -> bytes:
@@ -123,9 +124,11 @@ class RedisServer:
 
     async def start(self) -> None:
         await self.link.start()
+        self._logged_trouble, period_s, name = self.trouble, self._look_s, str(self.address)
+        refilled, unchecked = "Redis may be refilled without need.", "A full or unfit Redis server is not noticed."
         self._loops = [
-            asyncio.create_task(self._tick(), name=f"tick for {self.address}"),
-            asyncio.create_task(self._monitor(), name=f"look after {self.address}"),
+            Loop("redis tick", refilled, self._tick, period_s, first_s=0, subject=name).start(),
+            Loop("redis health", unchecked, self._monitor, period_s, first_s=0, subject=name).start(),
         ]
 
     async def close(self) -> None:
@@ -244,32 +247,28 @@ class RedisServer:
             self._breaker.failed(_now_ms())
 
     async def _monitor(self) -> None:
-        """Runs forever: checks whether the server is still fit, and how full it is. A check also serves as the
-        breaker's probe, for a server that gets no calls."""
-        while True:
-            if self.link.is_connected:
-                try:
-                    await self._examine(self.link.call)
-                    if self._life.overdue_keys:
-                        await sweep(self.link.call)
-                except CacheUnavailable as error:
-                    if self.link.is_connected and not isinstance(error, ConnectionLost | NoRoom):
-                        self.link.give_up(in_words(error, self.address), is_refused=True)
-                else:
-                    if self._breaker.is_open and self._breaker.may_call(_now_ms()):
-                        self._breaker.succeeded()
-            await asyncio.sleep(self._look_s)
+        """Checks whether the server is still fit, and how full it is. A check also serves as the breaker's probe, for a
+        server that gets no calls. What the server does wrong becomes its `trouble`."""
+        if not self.link.is_connected:
+            return
+        try:
+            await self._examine(self.link.call)
+            if self._life.overdue_keys:
+                await sweep(self.link.call)
+        except CacheUnavailable as error:
+            if self.link.is_connected and not isinstance(error, ConnectionLost | NoRoom):
+                self.link.give_up(in_words(error, self.address), is_refused=True)
+        else:
+            if self._breaker.is_open and self._breaker.may_call(_now_ms()):
+                self._breaker.succeeded()
 
-    async def _tick(self) -> None:
-        """Runs forever: shows that this node is awake, and logs changes of `trouble`. It never waits for the server,
-        whose stall would otherwise pass for a suspension of this node, and cost a refill."""
-        trouble = self.trouble
-        while True:
-            self._life.tick()
-            if trouble != self.trouble:
-                trouble = self.trouble
-                _log.warning("redis_in_trouble" if trouble else "redis_in_order", server=str(self.address), why=trouble)
-            await asyncio.sleep(self._look_s)
+    def _tick(self) -> None:
+        """Shows that this node is awake, and logs changes of `trouble`. It never waits for the server, whose stall
+        would otherwise pass for a suspension of this node, and cost a refill."""
+        self._life.tick()
+        if (trouble := self.trouble) != self._logged_trouble:
+            self._logged_trouble = trouble
+            _log.warning("redis_in_trouble" if trouble else "redis_in_order", server=str(self.address), why=trouble)
 
     async def _examine(self, send: Send) -> None:
         """Checks the server's settings, memory, incarnation and scripts. Raises CacheUnavailable when the server may

@@ -16,11 +16,13 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable
+from functools import partial
 
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.util.loops import Loop
 
 NO_PUB_SUB = "it refuses pub/sub, so long polls look for messages once a second"
 
@@ -40,20 +42,23 @@ class Subscriber:
         self, address: Address, rng: random.Random, node: bytes, on_message: Callable[[bytes, bytes], None]
     ) -> None:
         self._node = node
-        self._connections = 0
+        self._is_new = False
+        """Whether the connection was made after the last check."""
         self.link = Connection(address, rng, self._subscribe, on_push=lambda push: on_message(push[1], push[2]))
 
-    async def watch(self, ping_s: float, wake_first: Callable[[], None]) -> None:
-        """Checks the connection for ever, and calls `wake_first` when a notification may have been missed."""
-        connections = self._connections
-        while True:
-            await asyncio.sleep(ping_s)
-            with contextlib.suppress(CacheUnavailable):
-                await self.link.call(b"PING")
-            if not self.link.is_connected or connections != self._connections:
-                connections = self._connections
-                wake_first()
+    def build_loop(self, ping_s: float, wake_first: Callable[[], None]) -> Loop:
+        """Returns the loop that checks the connection, and calls `wake_first` when a notification may have been missed
+        from now on."""
+        self._is_new, effect = False, "Long polls may get their messages late."
+        return Loop("redis wake-ups", effect, partial(self._check, wake_first), ping_s, subject=str(self.link.address))
+
+    async def _check(self, wake_first: Callable[[], None]) -> None:
+        with contextlib.suppress(CacheUnavailable):  # The connection then renews itself.
+            await self.link.call(b"PING")
+        if self._is_new or not self.link.is_connected:
+            wake_first()
+            self._is_new = False
 
     async def _subscribe(self, send: Send) -> None:
         await subscribe(send, self._node)
-        self._connections += 1
+        self._is_new = True

@@ -48,7 +48,7 @@ class RedisWakeups:
     async def start(self) -> None:
         """Subscribes; keeps retrying if the server can't be reached."""
         await self._subscriber.link.start()
-        self._watch = asyncio.create_task(self._subscriber.watch(self._ping_s, self._wake_first))
+        self._watch = self._subscriber.build_loop(self._ping_s, self._wake_first).start()
 
     async def close(self) -> None:
         """Ends the subscription. Idempotent."""

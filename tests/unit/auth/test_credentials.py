@@ -167,7 +167,8 @@ async def test_key_sealed_with_an_unknown_master_key_is_no_wrong_signature() -> 
 async def test_loop_looks_again_and_again_and_outlives_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
     store, here, there = await two_nodes()
     monkeypatch.setattr(credentials_module, "REFRESH_MS", 0)
-    loop = asyncio.create_task(there.credentials.run())
+    monkeypatch.setattr("cqs.util.loops.RESTART_S", 0)
+    loop = there.credentials.build_loop().start()
     store.is_cut = True
     for _ in range(20):
         await asyncio.sleep(0)

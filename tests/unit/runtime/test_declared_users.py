@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from unittest.mock import AsyncMock
 
+import pytest
+
 from cqs.auth.policy.identity import compose
 from cqs.config import load
 from cqs.errors import StoreUnavailable
@@ -13,7 +15,8 @@ from tests.engine import make_bench
 from tests.unit.auth.auth_node import make_auth_node
 
 
-async def test_reload_that_the_store_refuses_is_tried_again(tmp_path, monkeypatch):
+@pytest.mark.parametrize("error", [StoreUnavailable("away"), ValueError()])
+async def test_reload_that_the_store_or_a_bug_stops_is_tried_again(tmp_path, monkeypatch, error):
     file = tmp_path / "users.toml"
     file.write_text('[[user]]\nname = "shop"\n')
     file.chmod(0o600)
@@ -22,14 +25,15 @@ async def test_reload_that_the_store_refuses_is_tried_again(tmp_path, monkeypatc
 
     async def fail_once(version, records):
         if failing.await_count == 1:
-            raise StoreUnavailable("away")
+            raise error
         saved.set()
         return await save_all(version, records)
 
     failing = node.store.save_all = AsyncMock(side_effect=fail_once)
     monkeypatch.setattr(declared_users, "RETRY_S", 0)
-    running = asyncio.create_task(
-        declared_users.Reloader(config, node.accounts, (await make_bench()).engine, requested).run()
+    monkeypatch.setattr("cqs.util.loops.RESTART_S", 0)
+    running = (
+        declared_users.Reloader(config, node.accounts, (await make_bench()).engine, requested).build_loop().start()
     )
     requested.set()
     await saved.wait()

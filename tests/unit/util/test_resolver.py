@@ -101,7 +101,7 @@ async def test_only_names_in_use_are_refreshed_and_reported(dns, resolver, monke
     with pytest.raises(Unresolved, match=r"DNS fails.*name servers"):
         await resolver.resolve("former")
     with capture_logs() as logs:
-        running = asyncio.create_task(resolver.run())
+        running = resolver.build_loop().start()
         await until(lambda: dns.asked.count("replica") > 3, 30)
         dns.answer = NEW
         await until(lambda: not resolver.list_failures(), 30)
