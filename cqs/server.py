@@ -84,7 +84,6 @@ from cqs.util.disclosure import Refusal
 from cqs.util.failures import Failures
 from cqs.util.loops import Loop
 from cqs.util.resolver import RESOLVER
-from cqs.util.tasks import keep_running
 
 if TYPE_CHECKING:
     from cqs.runtime.gateway import Gateway
@@ -267,8 +266,8 @@ class _Server:
         own = [self.readiness.build_loop().run(), self.reloader.build_loop().run(), self.keys.build_loop().run()]
         if mode is not Mode.OPEN:
             own += [self.auth.credentials.build_loop().run(), self.auth.credentials.usage.build_loop().run()]
-        own += [keep_running(SystemClock(), loop) for loop in self.backend.list_loops()]
         own += [loop.run() for loop in (post, self.secrets.build_loop(), self.runs.build_loop())]
+        own += [loop.run() for loop in self.backend.list_loops()]
         if self.journal is not None:
             own += [one(self.engine, self.journal).build_loop().run() for one in (OldestRecorder, CensusRecorder)]
             own.append(self.engine.coherence.faults.build_loop(self.backend.poll_failure).run())

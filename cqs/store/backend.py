@@ -28,7 +28,7 @@ from cqs.store.scans import StoreScans
 from cqs.store.served import ServedMark
 from cqs.topic import Topic
 from cqs.util.finding import Finding
-from cqs.util.tasks import Loop
+from cqs.util.loops import Loop
 
 Gauge = Callable[[], float]
 

@@ -174,7 +174,7 @@ async def test_a_cassandra_that_drops_requests_gives_nobody_the_answer_of_anothe
         assert outcomes.keys() == {"right"}
         check_nodes(cluster)
         assert "store_overloaded" in cluster.apis[0].log.read_text(), "Cassandra dropped none of the node's requests"
-        (pool,) = store.session._pools().values()
+        (pool,) = store.session._list_pools().values()
         await until(
             lambda: not any(one.in_flight for one in pool.get_connections() if not one.is_closed), DRAIN_S_MAX, PAUSE_S
         )

@@ -26,7 +26,7 @@ from cqs.store.interface import Backups, StoreReport
 from cqs.store.scans import StoreScans
 from cqs.store.served import ServedMark
 from cqs.util.finding import Finding
-from cqs.util.tasks import Loop
+from cqs.util.loops import Loop
 
 
 def build_options(wanted: Backends) -> Options:
@@ -97,7 +97,7 @@ class CassandraBackend(Backend):
         return StoreReport(hosts=self.store.session.hosts(), repair=self._repairs.status)
 
     def list_loops(self) -> Sequence[Loop]:
-        return [partial(self._repairs.run, self.store.session.datacenter), partial(self.store.rescans.run, self.report)]
+        return [self._repairs.build_loop(self.store.session.datacenter), self.store.rescans.build_loop(self.report)]
 
     def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
         return Gauges(

@@ -1,5 +1,5 @@
-"""Stores queues, recently deleted queue names and move tasks in Cassandra. Each queue is a partition of its own and
-changes only by conditional writes.
+"""Stores queues, recently deleted queue names, checkpoints and move tasks in Cassandra. Each queue is a partition of
+its own and changes only by conditional writes.
 
 A queue's row holds its definition as JSON, for people and for Spark; the other columns are those used in conditions.
 
@@ -139,6 +139,25 @@ class Catalog:
         rows = whole(await self._session.read(cql.DROPPED_MS, (key.account, key.name)))
         dropped_ms = int(rows[0][0]) if rows else 0
         return dropped_ms if dropped_ms > self._clock.now_ms() - DROPPED_KEPT_MS else 0
+
+    async def read_checkpoint(self, name: str) -> str:
+        """Returns the checkpoint's text, or "" if there is none."""
+        rows = whole(await self._session.read(cql.READ_META, (f"checkpoint {name}",)))
+        return str(rows[0][0]) if rows else ""
+
+    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
+        """Creates (`old` is ""), changes or deletes (`new` is "") a checkpoint by a conditional write. Returns False if
+        its text is not `old`."""
+        key = f"checkpoint {name}"
+        if not old:
+            write = Write(cql.FIRST_META, (key, new))
+        else:
+            write = Write(cql.REPLACE_META, (new, key, old)) if new else Write(cql.DROP_META, (key, old))
+
+        async def is_ours() -> bool:
+            return await self.read_checkpoint(name) == new
+
+        return (await decide(self._session, [write], is_ours))[0]
 
 
 async def _never() -> bool:

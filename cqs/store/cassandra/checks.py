@@ -10,6 +10,7 @@ from dataclasses import replace
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
+from cqs.store.cassandra.driver.errors import is_login_refused
 from cqs.store.cassandra.driver.names import resolve_hosts
 from cqs.store.cassandra.dry_run import Objection, Verdict, measure_largest_body, try_statements
 from cqs.store.cassandra.probe import TOMBSTONES_SETTING, NodeProbe, ProbeResult, look, read_topics
@@ -41,7 +42,7 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
         found = await look(options, clock)
     except StoreUnavailable as failure:
         reason = str(failure)
-        if "user or password" in reason:
+        if is_login_refused(failure.__cause__):
             return [error(part, reason, "correct cassandra_user and cassandra_password")]
         if "_ssl.c" in reason:
             return [error(part, reason, "correct cassandra_tls, cassandra_tls_ca, _name, _cert and _key")]

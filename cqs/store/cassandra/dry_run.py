@@ -99,7 +99,7 @@ class _DryRun(connect.ClusterConnection):
         self._prepared: dict[Statement, Any] = {}
 
     def try_nodes(self) -> list[Objection]:
-        hosts = [host for host, pool in self._pools().items() if pool is not None]
+        hosts = [host for host, pool in self._list_pools().items() if pool is not None]
         with ThreadPoolExecutor(NODES_AT_ONCE) as threads:
             return [one for found in threads.map(self._try_node, hosts, range(len(hosts))) for one in found]
 

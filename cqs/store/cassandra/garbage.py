@@ -26,13 +26,14 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Write, whole
 from cqs.store.cassandra.tombstones import SAMPLE_ROW
-from cqs.util.failures import report_failure
+from cqs.util.failures import Run, Work, find_failures, report_failure, report_success, track
 
 LATE_MS = 10_000
 """Nodes whose clocks are this far ahead may write to the storage id until they hear of the purge; anything later ends
 by TTL."""
 ADOPT_AFTER_MS = 600_000
 """A storage id recorded this long ago was left by a node that is gone."""
+_WORK = Work("garbage", "Purged messages are not removed from the disk.")
 _log = structlog.get_logger("cqs.store")
 
 
@@ -44,6 +45,7 @@ class GarbageCollector:
         self._messages = messages
         self._clock = clock
         self._rows = rows
+        self._failures = find_failures()
         self.has_remote_senders = False
         """Whether other data centres may be sending to the same queues."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -81,23 +83,30 @@ class GarbageCollector:
         await self.rest()
 
     def _start(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
-        task = asyncio.ensure_future(self._delete(storage_id, since_ms, is_queue_gone))
+        task = asyncio.ensure_future(self._try_delete(storage_id, since_ms, is_queue_gone))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
+    async def _try_delete(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
+        """Each deletion is tried once, so the failures of all count together."""
+        with track(Run(self._failures, _WORK, retry_s=ADOPT_AFTER_MS / 1_000)):
+            try:
+                await self._delete(storage_id, since_ms, is_queue_gone)
+            except Exception as error:
+                _log.warning("garbage_not_deleted", queue=storage_id, reason=report_failure(error))
+            else:
+                report_success()
+
     async def _delete(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
         stamp = (since_ms if self.has_remote_senders else self._clock.now_ms() + LATE_MS) * 1_000
-        try:
-            for row in (*range(self._rows), SAMPLE_ROW):
-                await self._messages.drop(storage_id, row, stamp)
-            if is_queue_gone:
-                await self._forget_queue(storage_id >> GENERATION_BITS)
-            await self._session.write([Write(cql.DROP_LATE, (storage_id,))])
-            await self._session.write([Write(cql.DROP_MARKS, (self._session.datacenter, storage_id))])
-            await self._session.write([Write(cql.DROP_MARKS, to_progress_key(self._session, storage_id))])
-            await self._session.write([Write(cql.FORGET_GARBAGE, (storage_id,))])
-        except Exception as error:
-            _log.warning("garbage_not_deleted", queue=storage_id, reason=report_failure(error, storage_id))
+        for row in (*range(self._rows), SAMPLE_ROW):
+            await self._messages.drop(storage_id, row, stamp)
+        if is_queue_gone:
+            await self._forget_queue(storage_id >> GENERATION_BITS)
+        await self._session.write([Write(cql.DROP_LATE, (storage_id,))])
+        await self._session.write([Write(cql.DROP_MARKS, (self._session.datacenter, storage_id))])
+        await self._session.write([Write(cql.DROP_MARKS, to_progress_key(self._session, storage_id))])
+        await self._session.write([Write(cql.FORGET_GARBAGE, (storage_id,))])
 
     async def _forget_queue(self, uid: int) -> None:
         """Deletes the rows that no purge and no TTL removes: the queue's last sequence, and its home."""

@@ -18,13 +18,16 @@ import structlog
 from cqs.clock import Clock
 from cqs.store.cassandra.leases import MINUTE_MS
 from cqs.store.interface import Lease
-from cqs.util.failures import report_failure
+from cqs.util.failures import report_failure, report_success
+from cqs.util.loops import Loop
 
 KEPT_MAX = 100_000
 """The maximum number of leases in memory, at 0.4 kB each. Further ones are written at once."""
 GRACE_MS = 2_000
 LOOK_S = 5.0
 SETTLED_AT_ONCE = 1_000
+FAILURE_KEPT_S = 90.0
+"""How long a failure counts. A queue's next leases are settled a minute later."""
 _log = structlog.get_logger("cqs.store")
 
 Existing = Callable[[int, Sequence[int]], Awaitable[set[int]]]
@@ -76,11 +79,10 @@ class LeaseCache:
                 if minute is not None:
                     del self._minutes[minute][address]
 
-    async def run(self) -> None:
-        """Settles each minute after its end, until cancelled; a settling in progress is completed."""
-        while True:
-            await asyncio.sleep(LOOK_S)
-            await asyncio.shield(asyncio.ensure_future(self.settle()))
+    def build_loop(self) -> Loop:
+        """Returns the loop that settles each minute after its end. A settling in progress outlasts it."""
+        effect = "Receive counts are not stored, so messages may reach their dead-letter queue late."
+        return Loop("receive counts", effect, lambda: asyncio.shield(self.settle()), LOOK_S)
 
     async def settle(self, *, is_end: bool = False) -> None:
         """Writes expired leases whose messages still exist; `is_end`: all leases. Never raises."""
@@ -107,4 +109,7 @@ class LeaseCache:
             there = await self._existing(storage_id, [lease.address for lease in leases])
             await self._write_ended(storage_id, [lease for lease in leases if lease.address in there])
         except Exception as error:
-            _log.warning("receives_not_written", count=len(leases), reason=report_failure(error, storage_id))
+            reason = report_failure(error, storage_id, retry_s=FAILURE_KEPT_S)
+            _log.warning("receives_not_written", count=len(leases), reason=reason)
+        else:
+            report_success(storage_id)

@@ -29,7 +29,6 @@ from cachetools import LRUCache
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import CqsError
 from cqs.limits import RETENTION_S_MAX
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
@@ -39,6 +38,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.statements import Write, whole
 from cqs.store.cassandra.tombstones import Tombstones, choose_sample
+from cqs.util.failures import Run, Work, find_failures, report_failure, report_success, track
 
 LATE_MS = 5_000
 TRAIL_MS = 30_000
@@ -49,6 +49,7 @@ ADVANCES_AT_ONCE = 4
 QUEUES_MAX = 20_000
 LATE_KEPT_MS = 600_000
 
+_WORK = Work("low-water marks", "Reads from Cassandra get slower, since they pass over deleted messages.")
 _log = structlog.get_logger("cqs.store")
 
 
@@ -76,6 +77,7 @@ class LowWaterMarks:
         self._clock = clock
         self._time = time
         self._tombstones = tombstones
+        self._failures = find_failures()
         self._known: LRUCache[int, _Known] = LRUCache(QUEUES_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
         self._advancing: set[tuple[int, int]] = set()
@@ -215,10 +217,13 @@ class LowWaterMarks:
 
     def _start(self, work: Coroutine[object, object, None], event: str) -> None:
         async def run() -> None:
-            try:
-                await work
-            except CqsError as error:
-                _log.warning(event, reason=str(error))
+            with track(Run(self._failures, _WORK, event)):
+                try:
+                    await work
+                except Exception as error:
+                    _log.warning(event, reason=report_failure(error))
+                else:
+                    report_success()
 
         task = asyncio.ensure_future(run())
         self._tasks.add(task)

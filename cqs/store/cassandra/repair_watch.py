@@ -16,6 +16,7 @@ from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.interface import Store
 from cqs.store.repair_status import RepairStatus
+from cqs.util.loops import Loop
 
 LOOK_S = 60
 READ_MS = 300_000
@@ -42,12 +43,15 @@ class RepairWatch:
         """The status as last read. Queries nobody. A reading that is not renewed turns unknown."""
         return self._last.status if abs(self._clock.now_ms() - self._last.read_ms) < STALE_MS else _UNREAD
 
-    async def run(self, datacenter: str) -> None:
-        """Refreshes the status every LOOK_S, until it is cancelled."""
-        while True:
+    def build_loop(self, datacenter: str) -> Loop:
+        """Returns the loop that refreshes the status. The store's errors show there, since it turns unknown."""
+
+        async def step() -> None:
             with suppress(StoreUnavailable, OutcomeUnknown):
                 await self.refresh(datacenter)
-            await self._clock.sleep(LOOK_S)
+
+        effect = "The age of Cassandra's last repair is not known."
+        return Loop("repair watch", effect, step, LOOK_S, self._clock, first_s=0, step_s_max=STALE_MS / 1_000)
 
     async def refresh(self, datacenter: str) -> None:
         """Loads the shared status, and renews it if it is old and no other node does. Raises StoreUnavailable,

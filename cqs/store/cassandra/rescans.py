@@ -23,6 +23,7 @@ from cqs.store.cassandra.addresses import TTL_S_MAX, at_of_ms
 from cqs.store.cassandra.low_water import TRAIL_MS
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
+from cqs.util.loops import Loop
 
 POLL_S = 5.0
 SLOT_MS = 300_000
@@ -44,11 +45,10 @@ class Rescans:
         """By host, whether it is up, and a time before which it has missed no write; 0 = none is known."""
         self._repaired_ms: int | None = None
 
-    async def run(self, report: Callable[[], StoreReport]) -> None:
-        """Watches the hosts and the repairs until it is cancelled. Queries nobody."""
-        while True:
-            self.observe(report())
-            await self._clock.sleep(POLL_S)
+    def build_loop(self, report: Callable[[], StoreReport]) -> Loop:
+        """Returns the loop that watches the hosts and the repairs. It queries nobody."""
+        effect = "Messages that Cassandra replicated late are found later."
+        return Loop("rescans", effect, lambda: self.observe(report()), POLL_S, self._clock, first_s=0)
 
     def observe(self, report: StoreReport) -> None:
         """Schedules the rescans that the changes since the last report call for."""

@@ -18,7 +18,7 @@ from cqs.errors import StoreUnavailable, after_a_write
 from cqs.features import Feature, require_nothing
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
-from cqs.store.cassandra import checkpoints, schema
+from cqs.store.cassandra import schema
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.catalog import Catalog, MoveTasks
 from cqs.store.cassandra.clock import EarlierClock
@@ -102,7 +102,7 @@ class CassandraStore:
         except BaseException:
             await self.session.close()
             raise
-        self._lease_cache_task = asyncio.create_task(self.keeper.run())
+        self._lease_cache_task = self.keeper.build_loop().start()
         self._is_open = True
 
     async def close(self) -> None:
@@ -312,11 +312,11 @@ class CassandraStore:
 
     async def read_checkpoint(self, name: str) -> str:
         self._check_open()
-        return await checkpoints.read(self.session, name)
+        return await self._catalog.read_checkpoint(name)
 
     async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
         self._check_open()
-        return await checkpoints.replace(self.session, name, old, new)
+        return await self._catalog.replace_checkpoint(name, old, new)
 
     async def list_topics(self) -> list[Topic]:
         self._check_open()

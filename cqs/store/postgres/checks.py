@@ -7,6 +7,7 @@ transaction began.
 
 from __future__ import annotations
 
+import asyncio
 import re
 import ssl
 from collections.abc import Iterator, Sequence
@@ -28,6 +29,8 @@ from cqs.util.resolver import Unresolved
 SNAPSHOT_AGE_MAX = 100_000
 """The age, in transactions, above which a snapshot is reported for blocking vacuum: a few minutes of a busy server."""
 SNAPSHOT_S_MAX = 300
+LOOKS_MAX, LOOK_S = 8, 0.25
+"""How often it looks whether an open transaction holds up a write, which pauses between its attempts."""
 
 _FACTS = """SELECT current_setting('server_version') AS version, current_setting('fsync') AS fsync,
     current_setting('autovacuum') AS autovacuum,
@@ -48,10 +51,22 @@ _OLDEST = """SELECT * FROM (
     UNION ALL SELECT 'the prepared transaction ' || gid, age(transaction), extract(epoch FROM now() - prepared)
     FROM pg_prepared_xacts WHERE database = current_database()
 ) AS held (holder, age, seconds) WHERE age > $1 OR (age IS NOT NULL AND seconds > $2) ORDER BY age DESC LIMIT 1"""
-_LOCKS = """SELECT pid, relname, mode FROM pg_locks JOIN pg_class c ON c.oid = relation
+_HELD = """WITH held AS (
+    SELECT pid, relname, mode, granted FROM pg_locks JOIN pg_class c ON c.oid = relation
     JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_database d ON d.oid = database
-    WHERE datname = current_database() AND nspname = $1 AND relkind = 'r'
-        AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1"""
+    WHERE datname = current_database() AND nspname = $1 AND relkind = 'r' AND locktype = 'relation'
+)"""
+_LOCKS = f"""{_HELD} SELECT pid, relname, mode FROM held
+    WHERE mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+    ORDER BY granted DESC LIMIT 1"""
+_ROW_HOLDER = f"""{_HELD} SELECT pid, EXISTS (
+        SELECT FROM pg_locks waiter WHERE locktype = 'transactionid' AND waitstart < now() - interval '0.25s'
+            AND waiter.pid IN (SELECT pid FROM held) AND holder.pid = ANY (pg_blocking_pids(waiter.pid))
+    ) AS is_blocking
+    FROM held holder JOIN pg_stat_activity USING (pid)
+    WHERE mode IN ('RowShareLock', 'RowExclusiveLock') AND backend_xid IS NOT NULL
+        AND coalesce(xact_start < now() - interval '0.25s', true) AND wait_event IS DISTINCT FROM 'SyncRep'
+    ORDER BY is_blocking DESC, cardinality(pg_blocking_pids(pid)) LIMIT 1"""
 _SERVERS = """SELECT definition, id = (SELECT server FROM "{0}".owner) FROM "{0}".servers one
     WHERE seen > now() - (coalesce((to_jsonb(one) ->> 'lease_ms')::integer, 4000) + 1000) * interval '1 ms'
     ORDER BY name"""
@@ -118,6 +133,9 @@ async def _check_primary(
     (facts,) = await connection.query(_FACTS, name)
     wrong = [*check_clock(part, facts["now"].timestamp() * 1_000 - clock.now_ms())]
     wrong += _check_settings(part, facts, is_disk_replicated)
+    if holder_pid := await _find_row_holder(connection, name):
+        told = f"process {holder_pid} has locked rows in schema {name}, and writes wait for it"
+        wrong.append(warning(part, told, "wait for it, or end it by pg_terminate_backend"))
     if connection.trouble:
         wrong.append(warning(part, connection.trouble, ""))
     if not has_tables and not facts["may_create"]:
@@ -131,6 +149,18 @@ async def _check_primary(
     copy = "a synchronous replica" if facts["standby_names"] else "a replicated disk"
     found = wrong or [ok(part, f"PostgreSQL {facts['version']} with {copy}, schema {name} {state}")]
     return [*found, *_check_servers(await read_servers(connection, name))] if has_tables else found
+
+
+async def _find_row_holder(connection: Connection, name: str) -> int | None:
+    """Returns the process whose row locks hold up others; of a chain, the first. A commit that waits for a replica does
+    not count. Returns at once if no transaction that has written is open."""
+    for _ in range(LOOKS_MAX):
+        if not (found := await connection.query(_ROW_HOLDER, name)):
+            break
+        if found[0]["is_blocking"]:
+            return int(found[0]["pid"])
+        await asyncio.sleep(LOOK_S)
+    return None
 
 
 async def read_servers(connection: Connection, name: str) -> list[PairServer]:

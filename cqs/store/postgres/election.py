@@ -46,6 +46,8 @@ from cqs.store.postgres.term import Term
 from cqs.store.postgres.url import Database
 from cqs.util.aio import wait_for_any
 from cqs.util.disclosure import ACTIVE_IS, STANDING_BY, Refusal
+from cqs.util.failures import report_failure
+from cqs.util.loops import DONE, STEP_S_MAX, Loop, Pause
 
 LEASE_S, MARGIN_S = 4.0, 1.0
 RENEW_S, POLL_S = 1.0, 0.25
@@ -178,12 +180,25 @@ class PostgresElection:
         return bool(is_taken)
 
     async def win(self) -> None:
-        while not await self.try_win():  # noqa: ASYNC110 (nothing announces a death)
-            await asyncio.sleep(POLL_S)
+        effect, step_s_max = "This server can't take over.", STEP_S_MAX + self._commit_s_max
+        await Loop("election", effect, self._campaign, POLL_S, first_s=0, step_s_max=step_s_max).run()
+
+    async def _campaign(self) -> Pause | None:
+        try:
+            return DONE if await self.try_win() else None
+        except Exception:  # It may have taken a term, and must not keep others from it by taking one again and again.
+            await self.resign("Its election met an unexpected error.")
+            raise
 
     async def hold(self) -> None:
-        term, started = self.term, self._started
-        while not term.reason:
+        term, step_s_max = self.term, STEP_S_MAX + self._commit_s_max
+        step = partial(self._renew_when_due, term, self._started)
+        await Loop("term renewal", "This server does not stay active.", step, 0, step_s_max=step_s_max).run()
+        _log.warning("no_longer_active", reason=term.reason)
+
+    async def _renew_when_due(self, term: Term, started: datetime | None) -> Pause | None:
+        """An unexpected error ends the term at once. It counts across terms, so that a series of them is reported."""
+        try:
             if self._problem:
                 await wait_for_any(term.ended, wait_s=POLL_S)
             else:
@@ -191,7 +206,9 @@ class PostgresElection:
                 await wait_for_any(term.ended, self._is_lost, wait_s=max(0, pause_s))
             if not term.reason:
                 await self._renew(term, started)
-        _log.warning("no_longer_active", reason=term.reason)
+        except Exception as error:
+            term.end(f"It could not renew its term: {report_failure(error, 'terms')}.")
+        return DONE if term.reason else None
 
     async def _renew(self, term: Term, started: datetime | None) -> None:
         lease_ms = self._choose_lease_ms()

@@ -16,7 +16,7 @@ from typing import Any, cast
 import structlog
 
 from cqs import ids
-from cqs.clock import Clock, SystemClock
+from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
@@ -37,7 +37,8 @@ from cqs.store.postgres.url import Database
 from cqs.store.postgres.writer import Append, Call, Delete, Job, Leases, QueueLease, Relocate, Writer, encode
 from cqs.store.recent_sends import RecentSends
 from cqs.util.aio import gather_all, wait_for_any
-from cqs.util.tasks import keep_running
+from cqs.util.failures import isolate
+from cqs.util.loops import DONE, Loop, Pause
 
 READERS = 3
 PAGE = 1_000
@@ -72,6 +73,8 @@ class PostgresStore(PostgresCatalog):
         self._has_claims = asyncio.Event()
         """The event on which FIFO sends wait. It is set when the claims of earlier terms are loaded, or never will
         be."""
+        self._next_claim = 0
+        """The address from which loading the claims goes on."""
         self._sequence_floor = 0
         self._nonempty: dict[int, int] | None = None
         """The highest message id of each storage id that has messages, as `open` read it. It is None after the first
@@ -86,8 +89,16 @@ class PostgresStore(PostgresCatalog):
     async def open(self) -> None:
         self._tasks.append(asyncio.create_task(self._close_at_term_end()))
         await self._load()
-        loops = (self._load_claims, self.maintenance.run, self._watch, self._measure_database)
-        self._tasks += [asyncio.create_task(keep_running(SystemClock(), loop)) for loop in loops]
+        self._tasks += [loop.start() for loop in self._build_loops()]
+
+    def _build_loops(self) -> list[Loop]:
+        waiting, events = "Sends to FIFO queues and topics wait.", ("retrying", "background_work_resumed")
+        return [
+            Loop("deduplication ids", waiting, self._load_claims, RETRY_S, first_s=0, events=events),
+            self.maintenance.build_loop(),
+            Loop("database check", "Lost database connections are not restored.", self._watch, RECHECK_S, first_s=0),
+            Loop("database size", "The database's size is not measured.", self._measure_database, PRUNE_S, first_s=0),
+        ]
 
     async def rehearse(self) -> None:
         """Does what the beginning of a term does, but changes nothing; a standby calls it in place of `open`. Raises
@@ -113,62 +124,60 @@ class PostgresStore(PostgresCatalog):
             living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
             self.maintenance.sweep(self._nonempty.keys() - living)
 
-    async def _measure_database(self) -> None:
-        """Keeps `database_bytes` current. It only reads, so it goes on when the disk is full. Reconnecting, and
-        reporting outages, is left to `_watch`."""
-        while not self._term.reason:
-            if reader := next((one for one in self._connections[1:] if one.is_open), None):
-                with suppress(StoreUnavailable):
-                    ((self.database_bytes,),) = await reader.query("SELECT pg_database_size(current_database())")
-            await asyncio.sleep(PRUNE_S)
+    async def _measure_database(self) -> Pause | None:
+        """Updates `database_bytes`. It only reads, so it goes on when the disk is full. Reconnecting is left to
+        `_watch`. A failure is not tried again early, since it costs the connection."""
+        if self._term.reason:
+            return DONE
+        if reader := next((one for one in self._connections[1:] if one.is_open), None):
+            with isolate(""):
+                ((self.database_bytes,),) = await reader.query("SELECT pg_database_size(current_database())")
+        return None
 
     def _note_loss(self, reason: str) -> None:
         self._is_check_due.set()
         if not (self._connections[0].is_open and self.pool.is_open):
             self._term.failure = reason
 
-    async def _watch(self) -> None:
+    async def _watch(self) -> Pause | None:
         """Tells the term whether the store works, also while no call would show it. One working connection of the pool
         is enough. A lock or a full disk does not count: another server would fare no better, and some calls still
         succeed."""
-        while not self._term.reason:
-            if not self._term.failure:
-                await wait_for_any(self._is_check_due, wait_s=CHECK_S)
+        if self._term.reason:
+            return DONE
+        if self.trouble:  # The failed attempt is no reason for the next.
             self._is_check_due.clear()
-            try:
-                await self.pool.open()
-                self.trouble = failure = ""
-            except CqsError as error:
-                self.trouble = f"A connection to the database is missing, and so would all be after a restart. {error}"
-                failure = "" if self.pool.is_open else str(error)
-            try:
-                with suppress(DiskFull, Locked):
-                    await self._write("rehearse")
-            except CqsError as error:
-                failure = str(error)
-            self._term.failure = failure
-            await asyncio.sleep(RECHECK_S)
-            if self.trouble:  # The failed attempt is no reason for the next.
-                self._is_check_due.clear()
+        if not self._term.failure:
+            await wait_for_any(self._is_check_due, wait_s=CHECK_S)
+        self._is_check_due.clear()
+        try:
+            await self.pool.open()
+            self.trouble = failure = ""
+        except CqsError as error:
+            self.trouble = f"A connection to the database is missing, and so would all be after a restart. {error}"
+            failure = "" if self.pool.is_open else str(error)
+        try:
+            with suppress(DiskFull, Locked):
+                await self._write("rehearse")
+        except CqsError as error:
+            failure = str(error)
+        self._term.failure = failure
+        return None
 
-    async def _load_claims(self) -> None:
-        """Loads the deduplication claims of earlier terms in the background. There may be a million, and only sends to
-        FIFO queues and topics wait for them."""
-        start = 0
-        while not self._term.reason:
-            try:
-                page = await self._scan("scan_claims", ids.key_of(start), ids.tail_of(start), PAGE * 5)
-            except CqsError as error:
-                _log.warning("retrying", step="read the deduplication ids", reason=str(error), after_ms=RETRY_S * 1_000)
-                await asyncio.sleep(RETRY_S)
-                continue
-            for key, tail, storage_id, sequence, expires_ms, scope, dedup_id in page:
-                held = Held(ids.pack(key, tail), sequence, expires_ms)
-                self._claims.load((storage_id, scope.decode(), dedup_id.decode()), held)
-                start = held.address + 1
-            if len(page) < PAGE * 5:
-                self._has_claims.set()
-                return
+    async def _load_claims(self) -> Pause:
+        """Loads a page of the deduplication claims of earlier terms. There may be a million, and only sends to FIFO
+        queues and topics wait for them."""
+        if self._term.reason:
+            return DONE
+        page = await self._scan("scan_claims", ids.key_of(self._next_claim), ids.tail_of(self._next_claim), PAGE * 5)
+        for key, tail, storage_id, sequence, expires_ms, scope, dedup_id in page:
+            held = Held(ids.pack(key, tail), sequence, expires_ms)
+            self._claims.load((storage_id, scope.decode(), dedup_id.decode()), held)
+            self._next_claim = held.address + 1
+        if len(page) == PAGE * 5:
+            return Pause(0)
+        self._has_claims.set()
+        return DONE
 
     async def _close_at_term_end(self) -> None:
         """Closes the connections when the term ends, so that no caller waits for a database that may never answer."""

@@ -1,8 +1,13 @@
-"""Backups of a data directory's database. A backup is an SQLite file, made by `VACUUM INTO`, and a checksum (`seal`).
+"""Backups of a data directory's database. A backup is an SQLite file, made by `VACUUM INTO`, and a checksum (its seal).
 
     back up    one read transaction, beside the server ──► FILE.partial ──► verify, seal ──► sync, rename to FILE
     restore    lock as a server does ──► messages.db.partial ──► verify ──► link the old files into replaced-TIME/
                ──► sync, rename to messages.db ──► remove the old WAL
+
+The seal follows the database's last page, where SQLite does not look. A file that ends with a whole page has none: it
+is a backup of CQS 0.4.0, or a copy of a server's own file.
+
+    pages ║ "\\ncqs backup sha256 " ║ the digest of the pages, in hexadecimal ║ "\\n"
 
 A source whose structure is damaged is copied by `salvage`.
 
@@ -17,8 +22,10 @@ import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime
+from hashlib import sha256
 from pathlib import Path
 from shutil import disk_usage
+from typing import BinaryIO
 
 from msgspec.structs import replace
 
@@ -34,13 +41,14 @@ from cqs.store.sqlite.errors import is_interrupt
 from cqs.store.sqlite.identity import count_unreadable, read_identities, update_records
 from cqs.store.sqlite.probe import count_contents, find_problem
 from cqs.store.sqlite.salvage import salvage
-from cqs.store.sqlite.seal import add_seal, check_seal
 from cqs.util import files
 from cqs.util.private_file import replacing
 
 MARK_NAME = "last-backup"
 """The name of an empty file in the data directory. Its modification time says when the last complete backup began."""
 _STEPS_BETWEEN_SIGNALS = 1_000
+_PAGE_BYTES_MIN = 512
+_READ_BYTES = 1 << 20
 
 
 class SqliteBackups:
@@ -72,7 +80,7 @@ class SqliteBackups:
                     "name, and say --allow-damaged."
                 )
             check(contents)
-            add_seal(partial)
+            _add_seal(partial)
         self._mark(file, began_ms)
         return contents
 
@@ -95,7 +103,7 @@ class SqliteBackups:
             has_data = self._file in old or any(path.name.endswith("-wal") and path.stat().st_size for path in old)
             if has_data and not may_replace:
                 raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
-            is_intact = check_seal(file)
+            is_intact = _check_seal(file)
             with replacing(self._file) as partial:
                 contents = replace(_copy(file, Path(partial.name), messages), is_unsealed=is_intact is None)
                 if is_intact is False:
@@ -239,3 +247,25 @@ def _verify(file: Path, check: MessageCheck) -> BackupContents:
             identities=identities,
             damaged_identities=count_unreadable(db, identities),
         )
+
+
+def _add_seal(file: BinaryIO) -> None:
+    """Appends the checksum to a backup that is open for writing. Raises OSError."""
+    with open(file.name, "rb") as reading:
+        file.write(_make_seal(reading, file.seek(0, os.SEEK_END)))
+
+
+def _check_seal(path: Path) -> bool | None:
+    """Returns whether the file is as it was written; None if it has no checksum. Raises OSError."""
+    size = path.stat().st_size
+    if not size % _PAGE_BYTES_MIN:
+        return None
+    with path.open("rb") as file:
+        return _make_seal(file, size - size % _PAGE_BYTES_MIN) == file.read()
+
+
+def _make_seal(file: BinaryIO, size: int) -> bytes:
+    digest = sha256()
+    for start in range(0, size, _READ_BYTES):
+        digest.update(file.read(min(_READ_BYTES, size - start)))
+    return f"\ncqs backup sha256 {digest.hexdigest()}\n".encode()

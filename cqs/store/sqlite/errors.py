@@ -81,9 +81,9 @@ def _unwritable_text(file: Path, reason: object) -> str:
     return f"{file} can't be written ({reason}): check its owner and that the disk is writable."
 
 
-def full_text(file: Path) -> str:
+def full_text(file: Path, outcome: str = "Nothing was written.") -> str:
     """Returns the error text for a full disk."""
-    return f"The disk of {file.parent} is full, or a quota used up: free space there. Nothing was written."
+    return f"The disk of {file.parent} is full, or a quota used up: free space there. {outcome}"
 
 
 def gone_text(file: Path) -> str:

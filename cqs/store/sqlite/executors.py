@@ -105,6 +105,7 @@ class Executors:
     def __init__(self, file: Path, prepare: Callable[[sqlite3.Connection], None], lock: int | None = None) -> None:
         """`prepare` is called first, with the first connection; it may raise. `lock`: the data directory's lock, for a
         writer that is a process; None = a thread."""
+        self.file = file
         self._connections: list[sqlite3.Connection] = []
         try:
             self._connections.append(_connect_first(file))

@@ -29,7 +29,7 @@ def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
         return f"{file} has not answered for {busy_s:.0f} s: its disk or its writer hangs. Calls wait for it.", True
     status = os.statvfs(file.parent)
     if writer.is_reserve_spent or status.f_bavail * status.f_frsize < FREE_BYTES_MIN:
-        return full_text(file).replace("Nothing was written.", "Sends are refused, deletes still work."), False
+        return full_text(file, "Sends are refused, deletes still work."), False
     if writer.failing:
         return f"A write has failed. {writer.failing}", False
     return executors.damage.of_file, False

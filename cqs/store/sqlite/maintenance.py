@@ -10,8 +10,7 @@ is the thread or process that makes all commits.
              VACUUM_PAGES a commit, down to half of that. While sends are refused because the disk is full, this is
              looked at every RETRY_S: where the messages themselves filled it, nothing else makes space again
 
-A failing step (disk full) is logged and retried after RETRY_S. Work unfinished at a stop is found again at the next
-start.
+Work that is unfinished at a stop is found again at the next start.
 """
 
 from __future__ import annotations
@@ -22,20 +21,20 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from itertools import islice
-
-import structlog
+from itertools import filterfalse, islice
 
 from cqs.clock import Clock
-from cqs.errors import CqsError
+from cqs.errors import StoreUnavailable
 from cqs.store.damage import Damaged
 from cqs.store.recent_sends import RecentSends
 from cqs.store.sqlite import sends, sql
 from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
+from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Checkpoint, Trim, Work
 from cqs.store.sqlite.scans import find_garbage
-from cqs.util.aio import with_timeout
+from cqs.util.failures import report_progress
+from cqs.util.loops import Loop
 
 WAL_PAGES_MAX = 4_000
 GARBAGE_BATCH = 256
@@ -44,8 +43,6 @@ FREE_PAGES_MIN = 2_048
 FREE_PART = 4
 VACUUM_PAGES = 128
 RETRY_S = 5.0
-
-_log = structlog.get_logger("cqs.store")
 
 
 class Maintenance:
@@ -58,6 +55,7 @@ class Maintenance:
         self._thread = ThreadPoolExecutor(1, "cqs-checkpoint")
         self._garbage: set[int] = set()
         self._gone_claims: Sequence[int] = ()
+        self._has_leftovers = True
         self._free_to_leave: int | None = None
         self._wake = asyncio.Event()
         self._rest = asyncio.Event()
@@ -68,7 +66,11 @@ class Maintenance:
         messages. `gone_claims` has the ids of the deduplication claims that they have left."""
         self._garbage.update(garbage)
         self._gone_claims = gone_claims
-        self._task = asyncio.get_running_loop().create_task(self._run(), name="cqs-upkeep")
+        self._task = self.build_loop().start()
+
+    def build_loop(self) -> Loop:
+        effect, events = "The disk's space is not freed.", ("store_upkeep_failed", "background_work_resumed")
+        return Loop("sqlite maintenance", effect, self._step, RETRY_S, first_s=0, wake=self._wake, events=events)
 
     async def stop(self) -> None:
         """Ends the task, and leaves unfinished work to the next start. Idempotent."""
@@ -96,32 +98,24 @@ class Maintenance:
         """Waits until no maintenance is left to do."""
         await self._rest.wait()
 
-    async def _run(self) -> None:
-        is_first = True
-        while True:
-            try:
-                if is_first:
-                    await self._checkpoint()
-                    await self._delete_leftovers()
-                    is_first = False
-                await self._once()
-            except Exception as error:  # Also no thread or memory: without maintenance the WAL grows for ever.
-                is_known = isinstance(error, CqsError | sqlite3.Error)
-                _log.warning("store_upkeep_failed", reason=str(error), retry_s=RETRY_S, exc_info=not is_known)
-                await asyncio.sleep(RETRY_S)
-                continue
-            if not self._wake.is_set():
-                self._rest.set()
-            with suppress(TimeoutError):
-                await with_timeout(RETRY_S, self._wake.wait())
-            self._wake.clear()
+    async def _step(self) -> None:
+        try:
+            await self._maintain()
+        except sqlite3.Error as error:
+            raise translate_error(error, self._executors.file) from error
+        except OSError as error:
+            raise StoreUnavailable(f"{self._executors.file} failed: {error}.") from error
+        if not self._wake.is_set():
+            self._rest.set()
 
-    async def _once(self) -> None:
+    async def _maintain(self) -> None:
+        if self._has_leftovers:
+            await self._checkpoint()
+            await self._delete_leftovers()
+            self._has_leftovers = False
         if self._writer.wal_pages >= WAL_PAGES_MAX or self._writer.is_reserve_spent:
             await self._checkpoint()
-        while self._garbage:
-            await self._collect(list(islice(self._garbage, GARBAGE_QUEUES_MAX)))
-            await self._checkpoint_if_due()
+        damage = await self._collect_all()
         while self._free_to_leave is not None:
             before = await self._executors.read(_free_pages)
             await self._executors.commits.submit(Trim(VACUUM_PAGES))
@@ -130,6 +124,8 @@ class Maintenance:
             if free <= self._free_to_leave or free >= before:
                 self._free_to_leave = None
         await self.prune_sends()
+        if damage is not None:
+            raise damage
 
     async def prune_sends(self) -> None:
         """Forgets the recent sends that are too old or too many."""
@@ -144,6 +140,7 @@ class Maintenance:
         await self._checkpoint_if_due()
 
     async def _checkpoint_if_due(self) -> None:
+        report_progress()
         if self._writer.wal_pages >= WAL_PAGES_MAX:
             await self._checkpoint()
 
@@ -178,6 +175,21 @@ class Maintenance:
         finally:
             guard.rollback()
         return counts
+
+    async def _collect_all(self) -> Damaged | None:
+        """Deletes the garbage. After it has met damage, it takes each storage id alone and leaves out the damaged ones.
+        Returns the error of one of those."""
+        damaged: dict[int, Damaged] = {}
+        count = GARBAGE_QUEUES_MAX
+        while storage_ids := list(islice(filterfalse(damaged.__contains__, self._garbage), count)):
+            try:
+                await self._collect(storage_ids)
+            except Damaged as error:
+                if len(storage_ids) == 1:
+                    damaged[storage_ids[0]] = error
+                count = 1
+            await self._checkpoint_if_due()
+        return next(iter(damaged.values()), None)
 
     async def _collect(self, storage_ids: Sequence[int]) -> None:
         """Deletes one batch of garbage. The storage ids stay garbage until nothing of them is found."""

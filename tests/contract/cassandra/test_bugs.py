@@ -116,7 +116,7 @@ async def test_leases_that_are_being_written_down_when_the_store_closes_are_writ
     lease = lease_of(make.message(), until_ms=clock.now_ms() + 1)
     keeper.hold(1, [lease])
     clock.advance_ms(120_000)
-    running = asyncio.create_task(keeper.run())
+    running = keeper.build_loop().start()
     await asked.wait()
 
     running.cancel()

@@ -199,7 +199,7 @@ class TestOnARealNode(OnCassandra):
     async def test_a_node_with_too_many_unanswered_bytes_is_sent_only_small_writes(
         self, store: CassandraStore, queue: Queue, make: Maker, size: int
     ) -> None:
-        (pool,), small = store.session._pools().values(), make.message()
+        (pool,), small = store.session._list_pools().values(), make.message()
         pool.get_connections()[0].unanswered_bytes += UNANSWERED_BYTES_MAX
 
         with pytest.raises(StoreUnavailable, match="Nothing was written"):

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from cqs.store.postgres.checks import check_postgres
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.store import PostgresStore
 from cqs.store.postgres.term import Term
+from cqs.util import failures
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
 from tests.drills.link import End, Link
 from tests.needs import needs
@@ -65,6 +67,39 @@ async def test_a_standby_takes_over_only_after_the_lease_has_lapsed(home):
     home.election_clock.advance_ms(TAKEOVER_MS - LEASE_MS)
     assert await second.try_win()
     assert (second.refusal, second.takeovers) == ("", 2)
+
+
+async def test_a_crash_in_a_renewal_ends_the_term_and_a_series_of_them_is_a_trouble(home, monkeypatch):
+    monkeypatch.setattr(election, "RENEW_S", 0)
+    monkeypatch.setattr(failures, "LASTING_S", 0)
+    first = await home.join()
+    monkeypatch.setattr(first, "_renew", Mock(side_effect=ValueError))
+
+    with failures.Failures().collect() as found:
+        for _ in range(failures.FAILURES_MIN):
+            await first.win()
+            await first.hold()
+            assert first.term.reason == "It could not renew its term: unexpected ValueError."
+
+    assert [one.describe_effects() for one in found.list_troubles()] == ["This server does not stay active."]
+
+
+async def test_a_standby_that_crashes_after_taking_a_term_gives_it_up(home, monkeypatch):
+    async def take_and_crash():
+        await take()
+        raise ValueError
+
+    first, second = await home.join(), await home.join()
+    take = first._take
+    monkeypatch.setattr(first, "_take", take_and_crash)
+    winning = asyncio.create_task(first.win())
+
+    await until(lambda: home.ask("SELECT takeovers, server FROM owner") == [(1, 0)])
+
+    assert "can't take over. Its election met an unexpected error." in first.refusal
+    winning.cancel()
+    await asyncio.wait([winning])
+    assert await second.try_win()
 
 
 async def test_a_suspended_machine_has_no_lease(home):

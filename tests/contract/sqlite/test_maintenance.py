@@ -4,10 +4,13 @@ space."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import sqlite3
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,17 +18,20 @@ from cqs import ids
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.store import dedup
+from cqs.store.damage import Damaged
 from cqs.store.interface import Expired, Move
-from cqs.store.sqlite import maintenance
+from cqs.store.sqlite import maintenance, scans
 from cqs.store.sqlite.dedup import forget
 from cqs.store.sqlite.jobs import Checkpoint
 from cqs.store.sqlite.maintenance import Maintenance
 from cqs.store.sqlite.store import SqliteStore
 from cqs.store.sqlite.writer import Writer
 from cqs.testing.clock import ManualClock
+from cqs.util import failures, loops
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome, next_commit
 from tests.contract.store.dedup_suite import send
 from tests.contract.store.home import WINDOW_MS, Maker, addresses_of, held, lease_of, purged, scanned, stored_of
+from tests.waiting import until
 
 MIB = 1 << 20
 
@@ -237,24 +243,70 @@ async def test_the_log_stays_bounded_whatever_the_messages_consist_of_and_when_t
     assert max(sizes) < 12 * MIB
 
 
-async def test_what_upkeep_could_not_do_is_done_later(
-    home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
+    monkeypatch.setattr(loops, "RESTART_S", 0.01)
+    monkeypatch.setattr(failures, "LASTING_S", 0)
+
+
+@pytest.mark.usefixtures("quick_retries")
+async def test_what_upkeep_could_not_do_is_done_later(home: SqliteHome, make: Maker) -> None:
+    store = await home.open()
+    queue = await store.create(make.queue())
     await store.append(queue, make.messages(5))
+    await store.swept()
     BrokenConnection(store, "DELETE FROM messages", 10, times=3)
 
     await store.save(purged(queue))
     await store.swept()
 
     assert rows(home, "messages") == 0
+    await home.close()
 
 
+@pytest.mark.usefixtures("quick_retries")
+@pytest.mark.parametrize("error", [sqlite3.OperationalError("made up"), OSError("made up")])
+async def test_upkeep_that_keeps_failing_is_a_trouble_of_the_store_until_it_works(
+    home: SqliteHome, monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    with monkeypatch.context() as patch, failures.Failures().collect() as found:
+        patch.setattr(Maintenance, "_copy_wal", Mock(side_effect=error))
+        store = await home.open()
+        (trouble,) = await until(found.list_troubles)
+
+    assert (trouble.cause, trouble.reason) == (failures.STORE, f"{home.file} failed: made up.")
+    await store.swept()
+    assert not found.list_troubles()
+    await home.close()
+
+
+@pytest.mark.usefixtures("quick_retries")
+async def test_damage_in_one_queue_does_not_keep_the_garbage_of_others(
+    home: SqliteHome, make: Maker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def find_garbage(storage_ids: Sequence[int], *others: Any) -> list[int]:
+        if queues[0].storage_id in storage_ids:
+            raise Damaged("made up")
+        return scans.find_garbage(storage_ids, *others)
+
+    monkeypatch.setattr(maintenance, "find_garbage", find_garbage)
+    with failures.Failures().collect() as found:
+        store = await home.open()
+    queues = [await store.create(make.queue(name)) for name in "ab"]
+    for queue, count in zip(queues, (1, 2), strict=True):
+        await store.append(queue, make.messages(count))
+        await store.save(purged(queue))
+
+    await until(lambda: rows(home, "messages") == 1 and found.list_troubles())
+    await home.close()
+
+
+@pytest.mark.usefixtures("quick_retries")
 async def test_without_a_thread_for_a_while_the_log_is_written_back_later(
     home: SqliteHome, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It ended at the first refusal: the log grew until the disk was full, and the store could not be closed."""
-    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
     monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
     monkeypatch.setattr(maintenance, "ThreadPoolExecutor", _threads_after(3))
     store = await home.open()

@@ -19,10 +19,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from contextvars import copy_context
 
 import structlog
 
 from cqs.errors import CqsError, StoreUnavailable
+from cqs.util.loops import DONE, Loop, Pause
 
 PROBE_S_MAX = 1.0
 PROBE_PAUSE_S = 0.25
@@ -49,6 +51,8 @@ class Breaker:
         self._answered_s = now_s()
         self._is_open = False
         self._probing: asyncio.Task[None] | None = None
+        self._context = copy_context()
+        """The server's context, in which the probes run whoever starts them."""
 
     def check(self) -> None:
         """Raises StoreUnavailable while Cassandra is silent."""
@@ -74,7 +78,8 @@ class Breaker:
         self._is_open = True
         _log.warning("store_silent", place=self._place, silent_s=round(silent_s, 1))
         if self._probing is None or self._probing.done():
-            self._probing = asyncio.create_task(self._probe_until_closed())
+            effect = "Calls are refused even if Cassandra answers again."
+            self._probing = self._context.run(Loop("cassandra probe", effect, self._step, 0).start)
 
     async def close(self) -> None:
         """Sends no more probes. Idempotent."""
@@ -82,9 +87,12 @@ class Breaker:
             self._probing.cancel()
             await asyncio.gather(self._probing, return_exceptions=True)
 
-    async def _probe_until_closed(self) -> None:
-        while self._is_open:
-            try:
-                await self._probe()
-            except CqsError:
-                await self._pause(PROBE_PAUSE_S)
+    async def _step(self) -> Pause | None:
+        if not self._is_open:
+            self._probing = None
+            return DONE
+        try:
+            await self._probe()
+        except CqsError:  # The open breaker reports the outage.
+            await self._pause(PROBE_PAUSE_S)
+        return None

@@ -62,7 +62,7 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.errors import reason_of_node, translate_error
 from cqs.store.cassandra.driver.failure_detector import SuspectsLast
 from cqs.store.cassandra.driver.names import find_certificate_name, resolve_hosts
-from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class
+from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class, get_pools
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Kind
 from cqs.store.group_commit import CLOSED
@@ -192,7 +192,7 @@ def is_half_down(session: Session, datacenter: str) -> bool:
 
 
 def _is_down(session: Session, host: Any) -> bool:
-    pool = session._pools.get(host)
+    pool = get_pools(session).get(host)
     return host.is_up is False or (pool is not None and pool.is_shutdown)
 
 
@@ -270,13 +270,13 @@ class ClusterConnection:
     def _use(self, session: DriverSession) -> None:
         self._cluster, self._session = session.cluster, session
 
-    def _pools(self) -> dict[Any, Any]:
+    def _list_pools(self) -> dict[Any, Any]:
         """Returns, by host of this data centre, the driver's pool; None if it has no open one. Empty when closed."""
         if self._cluster is None:
             return {}
         session, here = self._opened(), self.datacenter
         hosts = [host for host in self._cluster.metadata.all_hosts() if host.datacenter == here]
-        return {host: None if _is_down(session, host) else session._pools.get(host) for host in hosts}
+        return {host: None if _is_down(session, host) else get_pools(session).get(host) for host in hosts}
 
     def _reconnect_soon(self) -> None:
         """Starts looking for new addresses, after a request has found no node."""
@@ -285,14 +285,14 @@ class ClusterConnection:
 
     async def _reconnect(self) -> None:
         await asyncio.sleep(RESOLVE_S)
-        (addresses, _), pools = await resolve_hosts(self._options), self._pools()
+        (addresses, _), pools = await resolve_hosts(self._options), self._list_pools()
         new = set(addresses) - {host.address for host in pools}
         if not new or any(pools.values()):
             return
         with suppress(StoreUnavailable), quiet_driver():
             session = await self._open(replace(self._options, hosts=tuple(new), datacenter=self.datacenter))
             spare = session.cluster
-            if not any(self._pools().values()):
+            if not any(self._list_pools().values()):
                 spare = self._opened().cluster
                 session.cluster.timestamp_generator = spare.timestamp_generator
                 self._use(session)
@@ -305,7 +305,7 @@ class ClusterConnection:
         query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
         execute = partial(session.execute, query, tuple(values) or None, 60.0)
         try:
-            if len(self._pools()) > 1:
+            if len(self._list_pools()) > 1:
                 with suppress(InvalidRequest, Unauthorized, ReadTimeout):
                     return list(await asyncio.to_thread(execute))
             return list(await asyncio.to_thread(execute))

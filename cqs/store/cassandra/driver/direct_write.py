@@ -36,7 +36,7 @@ from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessag
 
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.errors import was_never_sent
-from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
+from cqs.store.cassandra.driver.reactor import LoopConnection, get_pools, send_over, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.statements import UNSET, Statement, Write
@@ -201,7 +201,7 @@ class DirectWriter:
         for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
             if self._excluded and host in self._excluded:
                 continue
-            pool = self._session._pools.get(host)
+            pool = get_pools(self._session).get(host)
             is_live = pool is not None and not pool.is_shutdown and host.is_up
             if is_live and host.datacenter == self._here and not (self._suspects and host in self._suspects):
                 return pool

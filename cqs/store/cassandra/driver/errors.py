@@ -101,7 +101,7 @@ def reason_of_node(error: Exception) -> str:
 def describe_error(error: Exception) -> str:
     """Returns the reason, in one line."""
     if isinstance(error, NoHostAvailable):
-        return _reason_of_all({describe_error(one) for one in _per_host(error) if isinstance(one, Exception)})
+        return _reason_of_all([one for one in _per_host(error) if isinstance(one, Exception)])
     if isinstance(error, Unavailable):
         return f"{_copies(error.required_replicas)} needed and {error.alive_replicas} alive."
     if isinstance(error, ReadTimeout | WriteTimeout):
@@ -116,12 +116,18 @@ def describe_error(error: Exception) -> str:
     return text[:300] or type(error).__name__
 
 
-def _reason_of_all(reasons: set[str]) -> str:
+def is_login_refused(error: object) -> bool:
+    """Returns whether the driver's error says that any node refused the user or the password."""
+    errors = _per_host(error) if isinstance(error, NoHostAvailable) else [error]
+    return any(isinstance(one, AuthenticationFailed) for one in errors)
+
+
+def _reason_of_all(errors: list[Exception]) -> str:
     """Combines the reasons of all nodes into one line. A node that refuses the password has answered."""
-    if reasons == {_WRONG_LOGIN}:
+    if errors and all(map(is_login_refused, errors)):
         return _WRONG_LOGIN
-    what = "no node can be used" if _WRONG_LOGIN in reasons else "no node answers"
-    return what + (f" ({'; '.join(sorted(reasons))})." if reasons else ".")
+    what = "no node can be used" if any(map(is_login_refused, errors)) else "no node answers"
+    return what + (f" ({'; '.join(sorted(set(map(describe_error, errors))))})." if errors else ".")
 
 
 def _copies(count: int) -> str:

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Set
+from contextvars import copy_context
 from functools import partial
 from itertools import filterfalse
 from math import inf
@@ -31,6 +32,7 @@ from cassandra.policies import DCAwareRoundRobinPolicy, TokenAwarePolicy
 from cassandra.protocol import OptionsMessage
 
 from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
+from cqs.util.loops import DONE, Loop, Pause
 
 PING_S = 0.1
 ANSWER_S = 0.3
@@ -88,7 +90,7 @@ class FailureDetector:
         """`pools`: by host of this data centre, the driver's pool, or None if it has no open one. `waiting`: how many
         requests wait. `suspects`: the set of hosts that this keeps up to date."""
         self._reactor = reactor
-        self._pools = pools
+        self._list_pools = pools
         self._waiting = waiting
         self._suspects = suspects
         self._now_s = now_s
@@ -97,11 +99,14 @@ class FailureDetector:
         """By partition, the patience with its next conditional write."""
         self._lost_s: float | None = None
         self._watching: asyncio.Task[None] | None = None
+        self._context = copy_context()
+        """The server's context, in which the pings run whoever starts them."""
 
     def watch(self) -> None:
         """Starts the pings, unless they run. Call it when a request is about to wait."""
         if self._watching is None:
-            self._watching = asyncio.create_task(self._watch())
+            effect = "Calls wait longer for a Cassandra node that has failed."
+            self._watching = self._context.run(Loop("failure detector", effect, self._step, PING_S).start)
 
     def guard(self, waiter: asyncio.Future[Any], response: Any, *, is_local: bool) -> None:
         """Fails `waiter` with GivenUp when the conditional write of the driver's `response` is given up.
@@ -116,18 +121,16 @@ class FailureDetector:
             self._watching.cancel()
             await asyncio.gather(self._watching, return_exceptions=True)
 
-    async def _watch(self) -> None:
-        try:
-            await asyncio.sleep(PING_S)
-            while self._waiting():
-                await self.check()
-                await asyncio.sleep(PING_S)
-        finally:
+    async def _step(self) -> Pause | None:
+        if not self._waiting():
             self._watching = None
+            return DONE
+        await self.check()
+        return None
 
     async def check(self) -> None:
         """Pings the nodes once, and acts on it. Takes at most ANSWER_S."""
-        pools = self._pools()
+        pools = self._list_pools()
         asked = {host: pool for host, pool in pools.items() if pool is not None and host not in self._suspects}
         if len(pools) < NODES_MIN or not asked:
             return

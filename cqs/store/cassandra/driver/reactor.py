@@ -17,7 +17,7 @@ import re
 import ssl
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, TypeVar
 
 from cassandra import AuthenticationFailed
@@ -244,6 +244,12 @@ def _describe_refusal(error: Exception) -> str:
         return "" if _PASSWORDS_UNREAD in str(error) else "user or password is wrong."
     found = _TLS_ERROR.search(str(error))
     return f"TLS failed: {found[1].rstrip('. ')}." if found else ""
+
+
+def get_pools(session: Any) -> Mapping[Any, Any]:
+    """Returns the pools of the driver's session by host, which is a private attribute."""
+    pools: Mapping[Any, Any] = session._pools
+    return pools
 
 
 def send_over(pool: Any, request: Any, answered: Callable[[object], None]) -> bool:

@@ -47,7 +47,7 @@ from cqs.store.cassandra.driver.connect import (
 from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.failure_detector import FailureDetector
-from cqs.store.cassandra.driver.reactor import settle
+from cqs.store.cassandra.driver.reactor import get_pools, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.ring_clock import RingClock
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
@@ -94,9 +94,11 @@ class Session(ClusterConnection):
     async def prepare(self) -> None:
         """Prepares the statements that every keyspace can run. Raises StoreUnavailable."""
         await self.prepare_more(statements.ALL)
-        self._detector = FailureDetector(self._reactor, self._pools, self._count_waiting, self._suspects, self._now_s)
+        self._detector = FailureDetector(
+            self._reactor, self._list_pools, self._count_waiting, self._suspects, self._now_s
+        )
         self._use(self._opened())
-        await self._ring_clock.vote(self._pools())
+        await self._ring_clock.vote(self._list_pools())
 
     async def prepare_more(self, wanted: Sequence[Statement]) -> None:
         """Prepares these statements too. Raises StoreUnavailable."""
@@ -151,7 +153,7 @@ class Session(ClusterConnection):
         which most hosts agree."""
         self._admit([Write(statement, values)])
         if statement is statements.READ_NOW:
-            return [(datetime.fromtimestamp(await self._ring_clock.read(self._pools()), UTC),)]
+            return [(datetime.fromtimestamp(await self._ring_clock.read(self._list_pools()), UTC),)]
         make = partial(self._bound, statement, values)
         return (await self._call(Kind.READ, statement, make, profile, is_of_quorum=profile == PLAIN)).rows
 
@@ -264,7 +266,7 @@ class Session(ClusterConnection):
     def _build_write(self, writes: Sequence[Write]) -> Any:
         query = self._joined(writes, is_idempotent=True)
         if _is_large(writes):
-            pools = self._opened()._pools
+            pools = get_pools(self._opened())
             query.may_ask = lambda host: (pool := pools.get(host)) is None or has_room(pool)
         return query
 
@@ -384,7 +386,7 @@ class Session(ClusterConnection):
         """Returns the next coordinator for the query; None if there is none."""
         if self._cluster is None:
             return None
-        policy, pools = self._cluster.profile_manager.default.load_balancing_policy, self._pools()
+        policy, pools = self._cluster.profile_manager.default.load_balancing_policy, self._list_pools()
         return next((host for host in policy.make_query_plan(None, query) if host != refuser and pools.get(host)), None)
 
     def _done(self, rows: Any, waiter: asyncio.Future[list[Any]]) -> None:

@@ -6,8 +6,10 @@ import random
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import cast
+from unittest.mock import AsyncMock, Mock
 
 from cqs import ids
+from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import split_address
@@ -18,6 +20,7 @@ from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Row, Statement
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.testing.clock import ManualClock
+from cqs.util.failures import Failures
 
 
 class Scripted:
@@ -48,3 +51,18 @@ async def test_a_miss_is_forgotten_when_another_node_has_deleted_the_late_arriva
     await marks.load(queue)
 
     assert list(marks._of(queue.storage_id).missed) == [kept]
+
+
+async def test_marks_that_can_not_be_saved_are_a_trouble_until_one_is() -> None:
+    clock, session = ManualClock(), Mock(write=AsyncMock(side_effect=[*[StoreUnavailable("No.")] * 3, None]))
+    with Failures(clock.monotonic_s).collect() as found:
+        marks, counts = LowWaterMarks(session, clock, Mock(), Mock()), []
+    queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=1, modified_ms=1)
+
+    for row in range(4):
+        clock.advance_ms(15_000)
+        marks.learn(queue, row, 1 << 60, 1 << 60)
+        await marks.rest()
+        counts.append(len(found.list_troubles()))
+
+    assert counts == [0, 0, 1, 0]

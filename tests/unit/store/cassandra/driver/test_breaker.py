@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.breaker import Breaker
+from cqs.util import failures, loops
+from tests.waiting import yield_until
 
 SILENT_S = 1.5
 
@@ -97,3 +100,17 @@ async def test_once_closed_it_is_probed_no_more() -> None:
     await scene.go_on()
 
     assert scene.probes == 1
+
+
+async def test_a_probe_that_crashes_goes_on_and_is_a_trouble_of_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(loops, "RESTART_S", 0)
+    monkeypatch.setattr(failures, "LASTING_S", 0)
+    with failures.Failures().collect() as found:
+        breaker = Breaker("here", AsyncMock(side_effect=ValueError))
+
+    breaker.unanswered(0, 0)  # The caller lacks the server's context.
+
+    await yield_until(found.list_troubles)
+    breaker.answered()
+    await yield_until(lambda: not found.runs)
+    assert not found.list_troubles()

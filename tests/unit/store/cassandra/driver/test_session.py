@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from datetime import UTC, datetime
 from typing import Any
 
@@ -17,6 +16,7 @@ from cqs.store.cassandra.driver.session import RETRY_S_MIN
 from cqs.store.cassandra.statements import Write
 from cqs.testing.clock import ManualClock
 from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.waiting import yield_until
 
 TOO_FEW_ANSWERS = WriteTimeout("", required_responses=2, received_responses=1, write_type=WriteType.SIMPLE)
 HUNG_UP = ConnectionShutdown("closed")
@@ -141,7 +141,7 @@ async def test_calls_are_accepted_again_once_a_request_is_answered(statement: cq
     if statement is cql.BEAT:
         await session.write([Write(cql.BEAT, ())])
     else:
-        await asyncio.sleep(0)
+        await yield_until(lambda: len(nodes.asked) > 1)
 
     assert nodes.asked[-1][0] == statement.cql
     await session.write(WRITE)
