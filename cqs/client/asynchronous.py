@@ -134,10 +134,10 @@ class Connection(asyncio.Protocol):
 
     _transport: asyncio.Transport
     _response: Response
-    _woken: asyncio.Future[type[TimeoutError] | None]
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
+        self._woken: asyncio.Future[type[TimeoutError] | None] = self._loop.create_future()
         self._is_answered = True
         self._error: OSError | None = None
         self._room = 0
@@ -164,7 +164,7 @@ class Connection(asyncio.Protocol):
         """Sends a request. Raises OSError."""
         if self._transport.is_closing():
             raise ConnectionResetError
-        self._response, self._is_answered, self._woken = Response(), False, self._loop.create_future()
+        self._response, self._is_answered = Response(), False
         self._transport.write(request)
 
     async def read(self, timeout_s: float, size_max: int = sys.maxsize) -> Response:
@@ -173,9 +173,8 @@ class Connection(asyncio.Protocol):
         if not self._is_answered:
             if self._room < 0 and not self._transport.is_closing():
                 self._transport.resume_reading()
-            if self._woken.done():
-                self._woken = self._loop.create_future()
-            self._room, timer = size_max, self._loop.call_later(timeout_s, self._wake, TimeoutError)
+            self._room, self._woken = size_max, self._loop.create_future()
+            timer = self._loop.call_later(timeout_s, self._wake, TimeoutError)
             try:
                 if timeout := await self._woken:
                     raise timeout
