@@ -9,19 +9,19 @@ file appears whole or not at all, and may appear in several hours. Every call bl
 
 from __future__ import annotations
 
+import html
 import os
 import re
 import shutil
 import tempfile
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from cqs.journal.bucket_errors import summarize
 from cqs.journal.bucket_settings import read_settings
 from cqs.util import files, system
 from cqs.util.extras import format_install_command
@@ -34,6 +34,23 @@ _SUFFIX = ".jsonl.gz"
 _PROBE = ".write-check"
 _S3_URL = re.compile(r"s3://(?P<bucket>[A-Za-z0-9._-]+)(/(?P<prefix>[^?#@]*))?")
 _CHECKSUM_DEMAND = re.compile(r"Content-?MD5|x-amz-checksum", re.IGNORECASE)
+REASON_CHARS_MAX = 600
+_HIDDEN = "[hidden]"
+_SECRET_NAME = re.compile(r"AWS_\w*(SECRET_ACCESS_KEY|TOKEN|KEY_BASE64)")
+_ARN_OR_TOKEN = re.compile(r"(arn:[\w:/+=.@-]+|x-amz-[a-z-]+)|[\w+/=%-]{40,}")
+"""Matches a possible token, or in group 1 an ARN or header name, which is kept. A role's secrets are in no variable, so
+they are recognized by their length."""
+_CAUSE = re.compile(
+    r'message: "([^"]+)"|InvalidCertificate\((?:\s|Other\w*\()*(\w+)|(TimedOut|dns error|Tunnel\w+|ProxyAuth\w+)'
+)
+_REMEDIES = {
+    "redirect without LOCATION|AuthorizationHeaderMalformed": "set AWS_REGION to the bucket's region",
+    "RequestTimeTooSkewed": "correct this machine's clock",
+    "InvalidHeaderValue": "remove the line break from the token's file or variable",
+    "UnknownIssuer": "set AWS_CA_BUNDLE to a file with the authority of the storage's certificate",
+    "CaUsedAsEndEntity": "give the storage a certificate without CA:TRUE",
+    r"\((Tunnel|ProxyAuth)": "check HTTPS_PROXY and NO_PROXY",
+}
 _environment_lock = threading.Lock()
 
 
@@ -204,7 +221,30 @@ def _raising_os_errors() -> Iterator[None]:
         if not isinstance(error, Exception) and type(error).__name__ != "PanicException":  # It can't be imported.
             raise
         kind = FileNotFoundError if isinstance(error, FileNotFoundError) else OSError
-        raise kind(summarize(str(error), os.environ)) from None
+        raise kind(_summarize(str(error), os.environ)) from None
+
+
+def _summarize(text: str, environ: Mapping[str, str]) -> str:
+    """Reduces an error of obstore to one line without secrets, followed by its remedy if one is known. Such an error
+    holds URLs and the whole response, in which a storage may repeat a token or a signature."""
+    reason = _find_reason(text)
+    remedy = next((f"; {remedy}" for pattern, remedy in _REMEDIES.items() if re.search(pattern, reason)), "")
+    reason = re.sub(r"://(?:[^\s/]*@)?([^\s/?]*)\S*", r"://\1", reason)
+    for name, value in environ.items():
+        if value and _SECRET_NAME.fullmatch(name):
+            reason = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", _HIDDEN, reason)
+    reason = _ARN_OR_TOKEN.sub(lambda match: match[1] or _HIDDEN, reason)
+    return "".join(filter(str.isprintable, " ".join(reason.split())))[:REASON_CHARS_MAX].rstrip(".") + remedy
+
+
+def _find_reason(text: str) -> str:
+    if code := re.search(r"<Code>([\w.]{1,64})</Code>", text) or re.search(r"status code: (\d{3}[A-Za-z ]*)", text):
+        message = re.search(r"<Message>([^<]+)</Message>", text)
+        who = "STS" if "performing POST" in text else "the storage"
+        return f"{who} answered {code[1]}" + (f": {html.unescape(message[1])}" if message else "")
+    reason = re.sub(r" in [\d.]+\w+(, after \d+ retries.*)? - ", " - ", text.partition("\n")[0])
+    cause = _CAUSE.search(text)
+    return reason.removeprefix("Generic S3 error: ") + (f" ({cause[1] or cause[2] or cause[3]})" if cause else "")
 
 
 def _name_hour(time_ms: int) -> str:

@@ -23,13 +23,12 @@ from aiohttp.abc import AbstractAccessLogger
 from multidict import CIMultiDict
 
 from cqs.api.errors import BadRequest, HttpError
-from cqs.api.http import localstack_probes
 from cqs.api.http.body import Body
 from cqs.api.http.connection import report_undelivered
 from cqs.api.http.exchange import Exchange, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.responses import ReplyWriter, announce_close
+from cqs.api.http.responses import SERVER, ReplyWriter, announce_close
 from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
 from cqs.api.request import SLICE_BYTES, Reply, Request, index_headers
@@ -38,7 +37,11 @@ from cqs.util.disclosure import may_see_details, redact_refusal
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
 ACCEPTING_PATHS = frozenset({"/accepting"})
-_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | ACCEPTING_PATHS | localstack_probes.PATHS
+_LOCALSTACK_HEALTH, _LOCALSTACK_INIT = "/_localstack/health", "/_localstack/init"
+_STAGES = ("BOOT", "START", "READY", "SHUTDOWN")
+_STAGE_OF_PATH = {f"{_LOCALSTACK_INIT}/{spelling}": stage for stage in _STAGES for spelling in (stage, stage.lower())}
+_LOCALSTACK_PATHS = frozenset({_LOCALSTACK_HEALTH, _LOCALSTACK_INIT, *_STAGE_OF_PATH})
+_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | ACCEPTING_PATHS | _LOCALSTACK_PATHS
 _TO_ROOT = {"/": "", "/admin": "", "/admin/": "../"}
 """Where people look for the console, and the way from there to the root. Relative, as a proxy may add a prefix."""
 _POLL_S = 0.01
@@ -134,7 +137,7 @@ class Router:
         if path in ACCEPTING_PATHS:
             reason = (site.why_not_accepting or site.why_not_ready)()
             return _health_response(reason if is_operator else redact_refusal(reason), site.facts)
-        return localstack_probes.answer_probe(path, is_ready=not site.why_not_ready())
+        return _answer_localstack(path, is_ready=not site.why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> tuple[Reply, bool]:
         """Returns the reply, and whether it refuses the body."""
@@ -236,6 +239,20 @@ def _health_response(problem: str, facts: Mapping[str, str], troubles: Sequence[
     elif troubles and facts.get("role") == "standby":  # It is never ready.
         state["troubles"] = list(troubles)
     return web.json_response({**state, **facts}, status=503 if problem else 200)
+
+
+def _answer_localstack(path: str, *, is_ready: bool) -> web.Response:
+    """Answers a health or init probe in LocalStack's format. No init scripts run here, and the status is that of
+    /ready. Some scripts search the text for `"sqs": "running"` and some for `"sqs": "available"`, so it has both."""
+    completed = {"BOOT": True, "START": True, "READY": is_ready, "SHUTDOWN": False}
+    state: dict[str, object] = {
+        "completed": completed if path == _LOCALSTACK_INIT else completed[_STAGE_OF_PATH.get(path, "READY")],
+        "services": dict.fromkeys(("sqs", "sns"), "running" if is_ready else "starting"),
+        "features": {"sqs": "available", "sns": "available", "initScripts": "initialized"} if is_ready else {},
+    }
+    if path != _LOCALSTACK_HEALTH:
+        state["scripts"] = []
+    return web.json_response(state, status=200 if is_ready else 503, headers={hdrs.SERVER: SERVER})
 
 
 class _EndOfResponse(AbstractAccessLogger):

@@ -10,9 +10,11 @@ from page to page, so a filler that dies leaves it absent.
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import chain, count
 from typing import Any, TypeVar, cast
@@ -46,7 +48,6 @@ from cqs.cache.overflow import Overflow
 from cqs.cache.redis import codec, inspection, keys
 from cqs.cache.redis.inspection import look, peek_page
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
-from cqs.cache.redis.retries import Retries
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
@@ -70,6 +71,7 @@ ENTRIES_MAX, FIFO_MAX = 500, 100
 so that none blocks the server for long."""
 LOOKS_MAX = 100
 """The most attempts of one take, or of one search for the next due shard."""
+RETRIED_CALLS_MAX, RETRIES_MAX, RETRY_PAUSE_S = 10_000, 600, 0.1
 _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STALE}
 _EPOCH_BITS = 53
 
@@ -99,7 +101,7 @@ class RedisCache:
         self._run, self._free = self.scripts.run, self.scripts.run_freeing
         self._takes = count()
         self._coalescer = Coalescer()
-        self._retries = Retries(server)
+        self._retries = _Retries(server)
         self._run_late = ShardScripts(server, keep_ms, now_ms, self._node_id + b"-late").run
         """Runs a retry under another name, so that the server wakes this node's receives too: no caller is left to."""
 
@@ -434,3 +436,28 @@ class RedisCache:
 def _pages(items: Sequence[T], size: int = ENTRIES_MAX) -> list[Sequence[T]]:
     """Splits into at least one page, which may be empty."""
     return [items] if len(items) <= size else [items[start : start + size] for start in range(0, len(items), size)]
+
+
+class _Retries:
+    """Repeats calls in the background until one server accepts them. Each is given up after a few minutes, or when the
+    connection is closed."""
+
+    def __init__(self, server: ScriptRunner) -> None:
+        self._server = server
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def add(self, call: Callable[[], Awaitable[object]]) -> None:
+        """Makes this idempotent call as soon as the server answers, and again if it raises CacheUnavailable."""
+        if len(self._tasks) < RETRIED_CALLS_MAX:
+            task = asyncio.create_task(self._run(call), name="retry a call of Redis")
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, call: Callable[[], Awaitable[object]]) -> None:
+        with suppress(CacheUnavailable):  # Closed.
+            for _ in range(RETRIES_MAX):
+                if await self._server.regained():
+                    with suppress(CacheUnavailable):
+                        await call()
+                        return
+                    await asyncio.sleep(RETRY_PAUSE_S)
