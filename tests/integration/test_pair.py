@@ -14,8 +14,9 @@ from urllib.request import Request, urlopen
 import psycopg
 import pytest
 
+from cqs.util.disclosure import SEE_LOG
 from tests import launcher
-from tests.integration.process import refused, serving
+from tests.integration.process import refused, serving, serving_by
 from tests.needs import needs
 from tests.postgres_server import create_database, run_postgres
 from tests.waiting import wait_until
@@ -178,3 +179,28 @@ def test_a_wrong_master_key_or_a_weaker_mode_stops_the_start(start, settings):
     code, text = refused("--port", "0", "--auth", "signed", **wrong)
     assert (code, "does not decrypt access key" in text) == (2, True)
     assert "master_key: not given" in refused("--port", "0", "--auth", "signed", **settings | {"CQS_MASTER_KEY": ""})[1]
+
+
+BROKEN_SERVER = """
+from unittest.mock import Mock
+from cqs import cli, errors
+from cqs.util import failures, resolver
+failures.LASTING_S, resolver.REFRESH_S, resolver.Resolver._refresh = 0, 0.1, Mock(side_effect=errors.CqsError("No."))
+cli.main()
+"""
+
+
+@pytest.mark.extended
+def test_failing_work_of_a_standby_shows_in_both_servers_and_in_doctor(start, settings):
+    first, trouble = start("first"), "Background work keeps failing (host names): No."
+    words = [sys.executable, "-c", BROKEN_SERVER, "serve", "--port", "0", "--node-name", "second"]
+    with serving_by(words, launcher.ROOT, os.environ | settings, fresh=True) as second:
+        wait_until(lambda: trouble in second.get("/ready")[1])
+        with pytest.raises(HTTPError) as refusal:
+            urlopen(Request(second.endpoint + "/ready", headers={"X-Forwarded-For": "192.0.2.7"}))
+        with refusal.value as answer:
+            assert json.load(answer)["troubles"] == [f"Problem with: background work. {SEE_LOG}"]
+        wait_until(lambda: trouble in first.get("/ready")[1] and second.get("/accepting")[0] == 200)
+        assert all(trouble in first.get(path)[1] for path in ("/ADMIN", "/ADMIN/nodes", "/metrics"))
+        told = run(settings, "doctor", "--port", second.endpoint.rpartition(":")[2])[1]
+        assert "the CQS server on it is degraded: Failures of DNS" in told

@@ -9,6 +9,7 @@ import socket
 import ssl
 import time
 from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock
 
 import pytest
 import redis
@@ -17,14 +18,16 @@ from cqs.cache.redis.connection import PENDING_MAX, Connection
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.testing.clock import ManualClock
 from cqs.util.eager import EagerRun
+from cqs.util.failures import CACHE, Failures
 from cqs.util.resolver import RESOLVER
 from cqs.util.tls import build_client_context
 from tests.needs import needs
 from tests.proxy import Proxy
 from tests.redis_server import RedisProcess
 from tests.tls import certificate, issue
-from tests.waiting import yield_until
+from tests.waiting import until, yield_until
 
 pytestmark = needs("redis-server")
 
@@ -315,3 +318,22 @@ async def test_a_stalled_server_does_not_get_the_backlog_of_a_connection_that_wa
                 received += len(data)
 
     assert 0 < received < size
+
+
+async def test_a_bug_in_the_greeting_is_a_trouble_of_redis_until_a_connection_is_made(redis_process, monkeypatch):
+    monkeypatch.setattr("cqs.cache.redis.connection.RECONNECT_MIN_S", 0.001)
+    monkeypatch.setattr("cqs.cache.redis.connection.RECONNECT_MAX_S", 0.001)
+    clock, greet = ManualClock(), AsyncMock(side_effect=KeyError)
+    link = Connection(Address(path=redis_process.path), random.Random(1), greet, timeout_s=60)
+
+    def list_causes() -> list[str]:
+        clock.advance_ms(1_000)
+        return [one.cause for one in failures.list_troubles()]
+
+    with Failures(clock.monotonic_s).collect() as failures:
+        await link.start()
+    assert await until(list_causes) == [CACHE]
+    greet.side_effect = None
+    assert await link.connected(60)
+    assert [list_causes() for _ in range(999)] == [[]] * 999
+    await link.close()
