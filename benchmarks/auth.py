@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -23,7 +22,7 @@ from statistics import median
 from benchmarks import downloads
 from benchmarks.fleet import say
 from benchmarks.generator import drive
-from benchmarks.peers import ACCOUNT, KEY_FLAGS, KEY_ID, SECRET, Peer, checked_flags
+from benchmarks.peers import ACCOUNT, KEY_FLAGS, KEY_ID, SECRET, Peer, build_serve_command, checked_flags
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
@@ -51,8 +50,7 @@ def peer_of(mode: str, store: str) -> Peer:
 
     def command(port: int, folder: Path) -> list[str]:
         place = ["--in-memory"] if store == "memory" else ["--data-dir", str(folder / "data")]
-        flags = ["--port", str(port), "--log-level", "warning", *checked_flags(mode, folder)]
-        return [sys.executable, "-m", "cqs", "serve", *flags, *place]
+        return build_serve_command(port, *checked_flags(mode, folder), *place)
 
     return Peer(mode, f"CQS, {mode}", __version__, command, is_checked=mode != "open", load_flags=KEY_FLAGS)
 

@@ -21,7 +21,7 @@ from statistics import median
 from benchmarks import downloads, results
 from benchmarks.fleet import say
 from benchmarks.generator import LoadFailed, drive
-from benchmarks.peers import Peer
+from benchmarks.peers import Peer, build_serve_command
 from benchmarks.results import Run, Sample
 from benchmarks.running import Running, running, stop_on_signals
 from benchmarks.scenarios import SCENARIOS, Scenario
@@ -56,8 +56,7 @@ def peer_of(ring: Ring, name: str, title: str, flags: Sequence[str]) -> Peer:
     backends = flags_on(ring, name)
 
     def command(port: int, folder: Path) -> list[str]:
-        serve = [sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"]
-        return [*serve, "--data-dir", str(folder), *backends, *flags]
+        return build_serve_command(port, "--data-dir", str(folder), *backends, *flags)
 
     return Peer(name, f"CQS, Redis + Cassandra, {title}", __version__, command, is_durable=True)
 

@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 
+from benchmarks.peers import build_serve_command
 from benchmarks.running import stop_on_signals
 from cqs.store.cassandra import Options, schema
 from deploy.cluster.ring import Ring
@@ -27,9 +28,7 @@ def main(port: str, *flags: str) -> int:
         hosts = tuple(ring.contact_points)
         options = Options(hosts=hosts, port=ring.port, keyspace=_KEYSPACE)
         asyncio.run(schema.apply(options, {"dc1": 1}))
-        command = [
-            *(sys.executable, "-m", "cqs", "serve", "--port", port, "--log-level", "warning", "--redis", "spawn")
-        ]
+        command = build_serve_command(port, "--redis", "spawn")
         command += ["--cassandra", ",".join(hosts), "--cassandra-port", str(ring.port)]
         command += ["--cassandra-keyspace", _KEYSPACE, *flags]
         server = subprocess.Popen(command)

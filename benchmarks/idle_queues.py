@@ -10,14 +10,13 @@ import argparse
 import asyncio
 import contextlib
 import random
-import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
 
 from benchmarks import proc
-from benchmarks.peers import Peer
-from benchmarks.running import running, stop, stop_on_signals
+from benchmarks.peers import Peer, build_serve_command
+from benchmarks.running import running, stop_on_signals
 from cqs.clock import SystemClock
 from cqs.queue import UID_BITS, Queue
 from cqs.runtime.redis_process import PrivateRedis
@@ -30,11 +29,11 @@ TIMEOUT_MS = 30_000
 
 def build_node(options: Options, redis_url: str, name: str) -> Peer:
     def command(port: int, _: Path) -> list[str]:
-        return [
-            *(sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"),
+        return build_serve_command(
+            port,
             *("--node-name", name, "--redis", redis_url, "--cassandra", options.hosts[0]),
             *("--cassandra-port", str(options.port), "--cassandra-keyspace", options.keyspace),
-        ]
+        )
 
     return Peer("idle-queues", "CQS", "", command)
 
@@ -80,7 +79,7 @@ def run(ring: Ring, redis: PrivateRedis, queues: int, settle_s: float, seconds: 
         empty = measure(0, services | {"CQS": first.process.pid}, settle_s, seconds)
         asyncio.run(create_queues(options, queues))
         second = nodes.enter_context(running(build_node(options, redis.url, "second")))
-        stop(first.process)
+        first.stop()
         idle = measure(queues, services | {"CQS": second.process.pid}, settle_s, seconds)
     print(f"\nidle / empty: {idle / empty:.2f}", flush=True)
     with running(build_node(options, redis.url, "cold")) as cold:

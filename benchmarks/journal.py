@@ -37,7 +37,7 @@ from benchmarks import cluster, downloads, results
 from benchmarks.figures import CPU, THROUGHPUT, format_paired_ratio
 from benchmarks.fleet import say
 from benchmarks.generator import drive
-from benchmarks.peers import Peer
+from benchmarks.peers import Peer, build_serve_command
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
@@ -71,10 +71,7 @@ def peer_of(mode: str, folder: Path, is_durable: bool, ring: Ring | None) -> Pee
 
     def command(port: int, _: Path) -> list[str]:
         place = ["--data-dir", str(folder / "data")] if is_durable else ["--in-memory"]
-        return [
-            *(sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"),
-            *(*journal, *place),
-        ]
+        return build_serve_command(port, *journal, *place)
 
     return Peer(mode, f"CQS, journal {mode}", __version__, command)
 

@@ -70,7 +70,6 @@ def prove_with_kill(peer: Peer, output: Path) -> dict[str, Any]:
             sys.stderr.write(line)
             if not is_killed and (sent := _SENT.search(line)) and int(sent[1]) >= KILLED_AT:
                 server.process.kill()
-                server.process.wait()
                 stack.enter_context(running(peer, folder=folder, port=server.port))
                 is_killed = True
         if proof.wait() not in (0, 1, 3) or not is_killed:

@@ -22,7 +22,7 @@ from benchmarks import downloads
 from benchmarks.cluster import WARM_UP_S, flags_on
 from benchmarks.fleet import say
 from benchmarks.generator import drive
-from benchmarks.peers import Command, Peer
+from benchmarks.peers import Command, Peer, build_serve_command
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from benchmarks.scenarios import SCENARIOS
@@ -60,7 +60,7 @@ def peer_of(name: str, tree: Path, python: str, flags: Sequence[str]) -> Peer:
 
     def command(port: int, folder: Path) -> list[str]:
         place = [] if "--in-memory" in flags else ["--data-dir", str(folder.resolve())]
-        server = [python, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning", *place, *flags]
+        server = build_serve_command(port, *place, *flags, python=python)
         return ["env", f"--chdir={tree.resolve()}", f"PYTHONPATH={tree.resolve()}", *server]
 
     made: Command = command

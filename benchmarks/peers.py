@@ -35,22 +35,20 @@ class Peer:
     """Flags that the load generator needs for this server."""
 
 
+def build_serve_command(port: int | str, *flags: str, python: str = sys.executable) -> list[str]:
+    """`cqs serve` as the benchmarks run it."""
+    return [python, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning", *flags]
+
+
 def _cqs(*flags: str) -> Command:
-    return lambda port, folder: [
-        *(sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"),
-        *(flags or ("--data-dir", str(folder))),
-    ]
+    return lambda port, folder: build_serve_command(port, "--data-dir", str(folder), *flags)
+
+
+def _cqs_memory(port: int, _: Path) -> list[str]:
+    return build_serve_command(port, "--in-memory")
 
 
 _UNLEASED = ("--no-leases",)
-
-
-def _cqs_unleased(port: int, folder: Path) -> list[str]:
-    return [*_cqs()(port, folder), *_UNLEASED]
-
-
-def _cqs_journal(port: int, folder: Path) -> list[str]:
-    return [*_cqs()(port, folder), "--journal", "full"]
 
 
 ACCOUNT, KEY_ID, SECRET = "111122223333", "AKIABENCH", "a secret of the benchmark's"
@@ -71,11 +69,11 @@ def checked_flags(mode: str, folder: Path) -> list[str]:
 
 
 def _cqs_signed(port: int, folder: Path) -> list[str]:
-    return [*_cqs()(port, folder), *checked_flags("signed", folder)]
+    return _cqs(*checked_flags("signed", folder))(port, folder)
 
 
 def _cqs_redis(*flags: str) -> Command:
-    return lambda port, folder: [*_cqs("--data-dir", str(folder), "--redis", "spawn", *flags)(port, folder)]
+    return _cqs("--redis", "spawn", *flags)
 
 
 def _cqs_cassandra(*flags: str) -> Command:
@@ -133,8 +131,10 @@ PEERS = {
             is_checked=True,
             load_flags=KEY_FLAGS,
         ),
-        Peer("cqs-journal", "CQS, durable, with a full journal", __version__, _cqs_journal, is_durable=True),
-        Peer("cqs-memory", "CQS, in memory", __version__, _cqs("--in-memory")),
+        Peer(
+            "cqs-journal", "CQS, durable, with a full journal", __version__, _cqs("--journal", "full"), is_durable=True
+        ),
+        Peer("cqs-memory", "CQS, in memory", __version__, _cqs_memory),
         Peer("cqs-redis-sqlite", "CQS, Redis + SQLite", __version__, _cqs_redis(), is_durable=True),
         Peer(
             "cqs-redis-cassandra", "CQS, Redis + Cassandra", __version__, _cqs_cassandra(), is_durable=True, is_jvm=True
@@ -142,7 +142,7 @@ PEERS = {
         *(
             Peer(f"{name}-unleased", f"{title}, leases off", __version__, command, is_durable=True, is_jvm=is_jvm)
             for name, title, command, is_jvm in (
-                ("cqs", "CQS, durable", _cqs_unleased, False),
+                ("cqs", "CQS, durable", _cqs(*_UNLEASED), False),
                 ("cqs-redis-sqlite", "CQS, Redis + SQLite", _cqs_redis(*_UNLEASED), False),
                 ("cqs-redis-cassandra", "CQS, Redis + Cassandra", _cqs_cassandra(*_UNLEASED), True),
             )

@@ -20,6 +20,8 @@ from types import FrameType
 
 from benchmarks import downloads, proc
 from benchmarks.peers import Peer
+from deploy.cluster.ports import ends_with_parent
+from deploy.cluster.process import Process
 
 _READY_WITHIN_S = 90.0
 _STOP_WITHIN_S = 20.0
@@ -33,7 +35,7 @@ class Running:
 
     peer: Peer
     port: int
-    process: subprocess.Popen[bytes]
+    process: Process
     command: Sequence[str]
     started_in_s: float
     """From the start of the process until the first response."""
@@ -43,7 +45,10 @@ class Running:
         return f"http://127.0.0.1:{self.port}"
 
     def is_alive(self) -> bool:
-        return self.process.poll() is None
+        return not self.process.has_ended()
+
+    def stop(self) -> None:
+        self.process.terminate(_STOP_WITHIN_S)
 
     def usage(self) -> proc.Usage:
         """Returns CPU and memory of the server's whole process tree."""
@@ -68,32 +73,19 @@ def running(peer: Peer, *, folder: Path | None = None, port: int = 0) -> Iterato
     port = port or free_port()
     command = peer.command(port, place)
     log = Path("/dev/null") if peer.is_chatty else _LOGS / f"{peer.name}.log"
+    process = Process(peer.name, log, downloads.NotAvailable)
     try:
-        with log.open("ab") as output:
-            start = time.monotonic()
-            process = subprocess.Popen(command, cwd=downloads.ROOT, stdout=output, stderr=output)
-        try:
-            _wait_until_ready(peer, port, process, start + _READY_WITHIN_S)
-            yield Running(peer, port, process, command, time.monotonic() - start)
-        finally:
-            stop(process)
+        start = time.monotonic()
+        process.spawn(command, cwd=downloads.ROOT, start_new_session=False, preexec_fn=ends_with_parent(signal.SIGTERM))
+        process.wait_until(lambda: _is_ready(peer, port), "answer", _READY_WITHIN_S, pause_s=0.02)
+        yield Running(peer, port, process, command, time.monotonic() - start)
     finally:
+        process.terminate(_STOP_WITHIN_S)
         if own:
             shutil.rmtree(place, ignore_errors=True)
 
 
-def _wait_until_ready(peer: Peer, port: int, process: subprocess.Popen[bytes], deadline: float) -> None:
-    while time.monotonic() < deadline:
-        if process.poll() is not None:
-            raise downloads.NotAvailable(f"{peer.name} ended with {process.returncode}: see {_LOGS}")
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if _status_of_list(peer, port) == (400 if peer.is_checked else 200):
-                return
-        time.sleep(0.02)
-    raise downloads.NotAvailable(f"{peer.name} did not answer within {_READY_WITHIN_S:.0f} s: see {_LOGS}")
-
-
-def _status_of_list(peer: Peer, port: int) -> int:
+def _is_ready(peer: Peer, port: int) -> bool:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
     try:
         if peer.protocol == "json":
@@ -102,7 +94,9 @@ def _status_of_list(peer: Peer, port: int) -> int:
         else:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
             connection.request("POST", "/", b"Action=ListQueues&Version=2012-11-05", headers)
-        return connection.getresponse().status
+        return connection.getresponse().status == (400 if peer.is_checked else 200)
+    except (OSError, http.client.HTTPException):
+        return False
     finally:
         connection.close()
 

@@ -26,11 +26,12 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import cycle
 from pathlib import Path
-from subprocess import DEVNULL, PIPE
+from subprocess import PIPE
 from typing import Any
 
 from deploy.cluster.api_node import ApiNode
-from deploy.cluster.ports import ends_with_parent, signals_held
+from deploy.cluster.ports import ends_with_parent
+from deploy.cluster.process import Process
 
 ROOT = Path(__file__).parents[1]
 CQS = (sys.executable, "-m", "cqs")
@@ -91,25 +92,22 @@ def check_log(log: str) -> None:
     assert not failures, "\n".join(failures)
 
 
-class Node(ApiNode):
-    """An `ApiNode` that is started by `launch`."""
-
-    def launch(self) -> None:
-        self.folder.mkdir(parents=True, exist_ok=True)
-        command = [sys.executable, "-m", self.module, "serve", "--port", str(self.port), "--log-format", "json"]
-        command += ["--data-dir", str(self.folder), *self.arguments]
-        env = os.environ | self.environment
-        with self.log.open("ab") as log, signals_held():
-            self._process = launch(
-                command, stdin=DEVNULL, stdout=log, stderr=log, cwd=ROOT, env=env, start_new_session=True
-            )
+class Launched(Process):
+    """A `Process` that is started by `launch`, and whose log is checked at its end."""
 
     def kill(self) -> int:
-        """`stop` ends here too."""
+        """`terminate` ends here too."""
         was_launched, code = self._process is not None, super().kill()
-        if was_launched and self.log.exists():
-            check_log(self.log.read_text(errors="replace"))
+        if was_launched and self.log_path.exists():
+            check_log(self.read_log())
         return code
+
+    def _popen(self, command: Sequence[str | Path], **options: Any) -> subprocess.Popen[bytes]:
+        return launch(command, **options)
+
+
+class Node(ApiNode, Launched):
+    """An `ApiNode` of a test."""
 
 
 def _select_variables(env: Mapping[str, str]) -> dict[str, str]:

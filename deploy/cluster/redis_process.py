@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import shutil
-import signal
 import socket
-import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-from deploy.cluster.ports import ends_with_parent, signals_held
+from deploy.cluster.process import Process
 from deploy.cluster.started import Started
 
 START_S = 60
 
 
-class RedisProcess(Started):
+class RedisProcess(Process, Started):
     """A redis-server without persistence, on a Unix socket or (`port`) on 127.0.0.1. Start it in a `with` statement; it
     is stopped by its process ID, and can be restarted at the same address."""
 
@@ -28,17 +24,7 @@ class RedisProcess(Started):
         self.port = port
         self._is_folder_ours = folder is None
         self._options = options
-        self._process: subprocess.Popen[bytes] | None = None
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
-
-    @property
-    def exit_code(self) -> int | None:
-        """Of a process that ended without being stopped here; negative: by that signal."""
-        return None if self._process is None else self._process.poll()
+        super().__init__(f"Redis on {self.url}", self.folder / "redis.log", AssertionError)
 
     @property
     def url(self) -> str:
@@ -50,38 +36,15 @@ class RedisProcess(Started):
         command = ["redis-server", "--port", str(self.port), "--save", "", "--appendonly", "no"]
         command += ["--bind", "127.0.0.1"] if self.port else ["--unixsocket", self.path]
         command += ["--dir", str(self.folder), "--daemonize", "no", *self._options]
-        with (self.folder / "redis.log").open("wb") as output, signals_held():
-            self._process = subprocess.Popen(
-                command,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-                preexec_fn=ends_with_parent(),
-            )
-        deadline = time.monotonic() + START_S
-        while not self._answers():
-            assert self._process.poll() is None, f"{' '.join(command)} ended: {self.end_of_log()}"
-            assert time.monotonic() < deadline, f"no answer on {self.url} for {START_S} s"
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(0.01)
+        self.log_path.write_bytes(b"")
+        self.spawn(command)
+        self.wait_until(self._answers, "answer", START_S, pause_s=0.01)
 
     def stop(self) -> None:
         """Kills it. Idempotent."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
+        self.kill()
         if self.path:
             Path(self.path).unlink(missing_ok=True)
-
-    def pause(self) -> None:
-        os.kill(self.pid, signal.SIGSTOP)
-
-    def resume(self) -> None:
-        os.kill(self.pid, signal.SIGCONT)
-
-    def end_of_log(self) -> str:
-        return (self.folder / "redis.log").read_text(errors="replace").strip()[-1_500:]
 
     def __exit__(self, *_: object) -> None:
         self.stop()

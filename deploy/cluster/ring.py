@@ -10,9 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import os
 import shutil
-import signal
 import socket
 import subprocess
 import tempfile
@@ -31,7 +29,8 @@ from cassandra.policies import WhiteListRoundRobinPolicy
 
 from deploy.cluster import guardrails, jars, java
 from deploy.cluster.jars import CACHE, SERVICES, CassandraFailed
-from deploy.cluster.ports import ends_with_parent, free_ports, signals_held
+from deploy.cluster.ports import ends_with_parent, free_ports
+from deploy.cluster.process import Process
 from deploy.cluster.started import Started
 
 START_S = 180
@@ -104,26 +103,16 @@ def _prepare_process() -> Callable[[], None]:
     return prepare
 
 
-class Node:
+class Node(Process):
     """One Cassandra process. `stop` and `kill` keep its data, and `start` brings it back."""
 
     def __init__(self, folder: Path, address: str, port: int, datacenter: str) -> None:
+        super().__init__(f"Cassandra on {address}", folder / "log", CassandraFailed)
         self.folder = folder
         self.address = address
         self.port = port
         self.datacenter = datacenter
         self._jmx_port = 0
-        self._process: subprocess.Popen[bytes] | None = None
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
-
-    @property
-    def exit_code(self) -> int | None:
-        """Of a process that ended without being stopped here; negative: by that signal."""
-        return None if self._process is None else self._process.poll()
 
     def launch(self, tuning: Tuning, *java_options: str) -> None:
         """Starts the process and returns at once. The process ends with the thread that called this."""
@@ -145,26 +134,11 @@ class Node:
             jars.class_path(),
             "org.apache.cassandra.service.CassandraDaemon",
         ]
-        with (self.folder / "log").open("ab") as log, signals_held():
-            self._process = subprocess.Popen(
-                command,
-                stdout=log,
-                stderr=log,
-                stdin=subprocess.DEVNULL,
-                start_new_session=True,
-                preexec_fn=_prepare_process(),
-            )
+        self.spawn(command, preexec_fn=_prepare_process())
 
     def wait(self, seconds: float = START_S) -> None:
         """Returns when it responds to CQL. Raises CassandraFailed when the process ends or the time runs out."""
-        assert self._process is not None
-        deadline = time.monotonic() + seconds
-        while not self._answers():
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(0.2)
-                raise CassandraFailed(f"Cassandra on {self.address} ended: {java.advice()}{self.end_of_log()}")
-            if time.monotonic() > deadline:
-                raise CassandraFailed(f"Cassandra on {self.address} did not answer in {seconds} s: {self.end_of_log()}")
+        self.wait_until(self._answers, "answer", seconds, pause_s=0.2)
 
     def run_nodetool(self, *words: str) -> str:
         """Returns the command's output. The node needs `Tuning.has_jmx`. Raises CassandraFailed, TimeoutExpired."""
@@ -178,29 +152,8 @@ class Node:
             raise CassandraFailed(f"nodetool {' '.join(words)} failed on {self.address}: {output}")
         return done.stdout
 
-    def pause(self) -> None:
-        os.kill(self.pid, signal.SIGSTOP)
-
-    def resume(self) -> None:
-        os.kill(self.pid, signal.SIGCONT)
-
     def stop(self, seconds: float = STOP_S) -> None:
-        """A graceful stop, forced after so long. Idempotent."""
-        if self._process is not None:
-            self.resume()
-            self._process.terminate()
-            try:
-                self._process.wait(seconds)
-            except subprocess.TimeoutExpired:
-                self.kill()
-            self._process = None
-
-    def kill(self) -> None:
-        """kill -9. Idempotent."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
+        self.terminate(seconds)
 
     def _answers(self) -> bool:
         with contextlib.suppress(OSError), socket.create_connection((self.address, self.port), 2) as connection:
@@ -209,11 +162,8 @@ class Node:
             return len(answer) > 4 and answer[4] == _SUPPORTED
         return False
 
-    def read_log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace")
-
-    def end_of_log(self) -> str:
-        return self.read_log().strip()[-1_500:]
+    def _explain_end(self) -> str:
+        return java.advice() + self.end_of_log()
 
 
 class Ring(Started):

@@ -7,83 +7,46 @@ import os
 import re
 import secrets
 import shutil
-import subprocess
 import tempfile
-import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
-from urllib.request import urlopen
 
-from deploy.cluster.api_node import START_S, ApiFailed, ApiNode
-from deploy.cluster.ports import ends_with_parent, free_ports, signals_held
+from deploy.cluster.api_node import ApiFailed, ApiNode
+from deploy.cluster.ports import free_ports
+from deploy.cluster.process import Process, is_answering
 from deploy.cluster.started import Started
 from deploy.pair.postgres import ReplicatedPostgres
 
 
-class Haproxy:
+class Haproxy(Process):
     """`config`, and the path that `start` waits for as its `check`, may be changed before the start."""
 
     def __init__(self, folder: Path, port: int, servers: Sequence[ApiNode]) -> None:
+        super().__init__("HAProxy", folder / "haproxy.log", ApiFailed)
         self.port, self.endpoint = port, f"http://127.0.0.1:{port}"
         self.config, self.check = Path(__file__).with_name("haproxy.cfg"), "/ready"
-        self._log = folder / "haproxy.log"
         ports = {"LISTEN": port, "SERVER_A": servers[0].port, "SERVER_B": servers[1].port}
         self._environment = {name: f"127.0.0.1:{one}" for name, one in ports.items()}
-        self._process: subprocess.Popen[bytes] | None = None
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
-
-    @property
-    def exit_code(self) -> int | None:
-        return None if self._process is None else self._process.poll()
 
     def start(self) -> None:
         """Returns when it has found the active server. Raises ApiFailed."""
         program = shutil.which("haproxy") or shutil.which("/usr/sbin/haproxy")
         if program is None:
             raise ApiFailed("HAProxy is not installed: apt-get install haproxy")
-        with self._log.open("ab") as log, signals_held():
-            self._process = subprocess.Popen(
-                [program, "-db", "-f", self.config],
-                stdout=log,
-                stderr=log,
-                env=os.environ | self._environment,
-                start_new_session=True,
-                preexec_fn=ends_with_parent(),
-            )
-        deadline = time.monotonic() + START_S
-        while not self._is_routing():
-            if self.exit_code is not None or time.monotonic() > deadline:
-                raise ApiFailed(f"HAProxy did not start: {self.end_of_log()}")
-            time.sleep(0.05)
+        self.spawn([program, "-db", "-f", self.config], env=os.environ | self._environment)
+        self.wait_until(self._is_routing)
 
     def stop(self) -> None:
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
+        self.kill()
 
     def is_using(self, server: ApiNode) -> bool:
         """Whether its checks have last found that server fit for calls, as its log tells."""
-        states = re.findall(rf"Server sqs/{server.name} is (UP|DOWN)", self._log.read_text(errors="replace"))
+        states = re.findall(rf"Server sqs/{server.name} is (UP|DOWN)", self.read_log())
         return states[-1:] != ["DOWN"]
-
-    def end_of_log(self) -> str:
-        return self._log.read_text(errors="replace").strip()[-1_500:]
 
     def _is_routing(self) -> bool:
         """It takes both servers for ready until it has checked them, and uses them in turn."""
-        with (
-            suppress(OSError),
-            urlopen(f"{self.endpoint}{self.check}", timeout=5),
-            urlopen(f"{self.endpoint}{self.check}", timeout=5),
-        ):
-            return True
-        return False
+        return all(is_answering(f"{self.endpoint}{self.check}") for _ in range(2))
 
 
 class Pair(Started):

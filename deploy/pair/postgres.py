@@ -8,15 +8,14 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from deploy.cluster.ports import ends_with_parent, free_ports, signals_held
+from deploy.cluster.ports import ends_with_parent, free_ports
+from deploy.cluster.process import Process
 from deploy.cluster.started import Started
 
-START_S = 120
 DEFAULT_PORT = 5432
 
 
@@ -24,27 +23,17 @@ class PostgresFailed(Exception):
     """The text contains what PostgreSQL said."""
 
 
-class Postgres:
+class Postgres(Process):
     """One server with its files in `folder`. The superuser `postgres` needs no password on the Unix socket there. With
     a `port` it also listens on 127.0.0.1, where it asks for passwords."""
 
     def __init__(self, folder: Path, port: int = 0, settings: Mapping[str, str] | None = None) -> None:
+        super().__init__("PostgreSQL", folder / "log", PostgresFailed)
         self.folder, self.port, self.settings = folder, port, dict(settings or {})
-        self._process: subprocess.Popen[bytes] | None = None
         self._options: dict[str, Any] = {"cwd": folder, "stdin": subprocess.DEVNULL, "start_new_session": True}
         self._options["env"] = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
         if os.getuid() == 0:  # PostgreSQL does not run as root
             self._options |= {"user": "postgres", "group": "postgres", "extra_groups": []}
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
-
-    @property
-    def exit_code(self) -> int | None:
-        """Of a process that ended without being stopped here; negative: by that signal."""
-        return None if self._process is None else self._process.poll()
 
     def create(self, primary: Postgres | None = None) -> None:
         """Creates its files: empty, or as a replica of the running `primary`."""
@@ -60,45 +49,24 @@ class Postgres:
 
     def start(self) -> None:
         """Returns when it accepts connections."""
-        command = [
-            _find_program("postgres"),
-            "-D",
-            "data",
-            "-k",
-            str(self.folder),
-            "-p",
-            str(self.port or DEFAULT_PORT),
-        ]
-        command += ["-h", "127.0.0.1" if self.port else ""]
+        command = [_find_program("postgres"), "-D", "data", "-k", str(self.folder)]
+        command += ["-p", str(self.port or DEFAULT_PORT), "-h", "127.0.0.1" if self.port else ""]
         command += [f"--{name}={value}" for name, value in self.settings.items()]
-        with (self.folder / "log").open("ab") as log, signals_held():
-            self._process = subprocess.Popen(
-                command, stdout=log, stderr=log, preexec_fn=ends_with_parent(signal.SIGQUIT), **self._options
-            )
+        self.spawn(command, preexec_fn=ends_with_parent(signal.SIGQUIT), **self._options)
         probe = [_find_program("pg_isready"), "-q", *self._address]
-        self.wait_until(lambda: subprocess.run(probe, **self._options).returncode == 0, "start")
+        self.wait_until(lambda: subprocess.run(probe, **self._options).returncode == 0)
 
     def stop(self) -> None:
         """A fast shutdown, with a checkpoint. Idempotent."""
         self._end(signal.SIGINT)
 
-    def kill(self) -> None:
+    def kill(self) -> int:
         """Ends all its processes at once, as in a crash: the next start recovers from the log. Idempotent."""
-        self._end(signal.SIGQUIT)
+        return self._end(signal.SIGQUIT)
 
     def ask(self, sql: str, database: str = "postgres") -> str:
         """Runs it as the superuser, and returns the rows as lines, with `|` between the columns."""
         return self._run("psql", *self._address, "-XAtq", "-d", database, "-c", sql).strip()
-
-    def wait_until(self, is_done: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + START_S
-        while not is_done():
-            if self.exit_code is not None or time.monotonic() > deadline:
-                raise PostgresFailed(f"PostgreSQL did not {what}: {self.end_of_log()}")
-            time.sleep(0.05)
-
-    def end_of_log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace").strip()[-1_500:]
 
     @property
     def _address(self) -> list[str]:
@@ -109,12 +77,6 @@ class Postgres:
         if done.returncode:
             raise PostgresFailed(f"{program} failed: {done.stderr.strip()}")
         return str(done.stdout)
-
-    def _end(self, number: int) -> None:
-        if self._process is not None:
-            self._process.send_signal(number)
-            self._process.wait()
-            self._process = None
 
 
 class ReplicatedPostgres(Started):

@@ -38,12 +38,11 @@ def server(tmp_path: Path) -> Iterator[ServerProcess]:
     process = ServerProcess(tmp_path / "data", "--journal", "full", "--journal-node", "api-1")
     process.start()
     yield process
-    if process.is_running:
-        process.kill()
+    process.kill()
 
 
 def journal_of(server: ServerProcess) -> list[Line]:
-    return [line for file in find_files(server._data_dir / "journal") for line in lines_of(file.path)]
+    return [line for file in find_files(server.data_dir / "journal") for line in lines_of(file.path)]
 
 
 def addresses(lines: list[Line], event: EventName) -> set[str]:

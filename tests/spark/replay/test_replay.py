@@ -39,8 +39,7 @@ def server(tmp_path: Path) -> Iterator[ServerProcess]:
     process = ServerProcess(tmp_path / "data", "--journal", "full")
     process.start()
     yield process
-    if process._process is not None and process._process.poll() is None:
-        process.kill()
+    process.kill()
 
 
 @pytest.mark.extended
