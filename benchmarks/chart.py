@@ -1,10 +1,12 @@
-"""The chart of the benchmarks page, as SVG: a group of bars for each scenario, a bar for each server."""
+"""Charts as SVG: bars that compare servers, and lines over time."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from itertools import groupby
+from typing import NamedTuple
 
 from benchmarks.figures import Cell, cells, format_number, leading_metric
 from benchmarks.results import Run
@@ -12,6 +14,8 @@ from benchmarks.scenarios import SCENARIOS
 
 _WIDTH, _MARGIN, _LINE = 720, 16, 19
 _BAR_LEFT, _BAR_WIDTH = 240, 460
+_LEFT, _PANEL, _TITLE = 56, 150, 34
+_INK, _COLOURS = "#1f2328", ("#1f6feb", "#d1242f")
 _NAMES = {
     "cqs": "CQS, on disk",
     "elasticmq": "ElasticMQ, in memory",
@@ -21,24 +25,40 @@ _NAMES = {
 _LEGEND = "Bars are medians; lines span the lowest to the highest round. Each group has its own scale, from zero."
 
 
-def render(run: Run) -> str:
-    """Returns the chart. It has its own background, so that it is legible on light and dark pages."""
+class Panel(NamedTuple):
+    """Up to two lines by name, with a value for each step; 0 is left out."""
+
+    title: str
+    lines: Mapping[str, Sequence[float]]
+    is_logarithmic: bool = False
+
+
+def draw_bars(run: Run) -> str:
+    """A group of bars for each scenario, and a bar for each server."""
     parts: list[str] = []
     y = _MARGIN + 12
     for _, found in groupby(cells([run]), key=lambda cell: cell.scenario):
         group = sorted(found, key=lambda cell: cell.server)
         parts += _draw_group(group, y)
         y += (len(group) + 1) * _LINE + _MARGIN
-    height = y + _MARGIN
+    return _frame([*parts, f'<text x="{_MARGIN}" y="{y}" font-size="12">{_LEGEND}</text>'], y + _MARGIN, font_px=13)
+
+
+def draw_lines(panels: Sequence[Panel], step_s: int = 1, tick_s: int = 20) -> str:
+    """The panels share the time axis."""
+    seconds = step_s * max(len(values) for panel in panels for values in panel.lines.values())
+    step, height = (_WIDTH - _LEFT - _MARGIN) / seconds, len(panels) * _PANEL + 28
+    parts = [part for at, panel in enumerate(panels, 1) for part in _draw_panel(panel, at * _PANEL, step * step_s)]
+    parts += [_write(_LEFT + at * step, height - 10, f"{at} s", "middle") for at in range(0, seconds, tick_s)]
+    return _frame(parts, height, font_px=12)
+
+
+def _frame(parts: Sequence[str], height: int, font_px: int) -> str:
+    """A chart has its own background, so that it is legible on light and dark pages."""
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" viewBox="0 0 {_WIDTH} {height}"'
+    style = f' style="font:{font_px}px sans-serif" fill="{_INK}">'
     return "\n".join(
-        [
-            f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" viewBox="0 0 {_WIDTH} {height}"',
-            ' style="font:13px sans-serif" fill="#1f2328">',
-            f'<rect width="{_WIDTH}" height="{height}" rx="6" fill="#fff"/>',
-            *parts,
-            f'<text x="{_MARGIN}" y="{y}" font-size="12">{_LEGEND}</text>',
-            "</svg>\n",
-        ]
+        [head, style, f'<rect width="{_WIDTH}" height="{height}" rx="6" fill="#fff"/>', *parts, "</svg>\n"]
     )
 
 
@@ -53,7 +73,33 @@ def _draw_group(group: Sequence[Cell], y: int) -> Iterator[str]:
         figure = cell.figure(metric)
         colour = "#4493f8" if cell.server == "cqs" else "#c4ccd4"
         left, right = (_BAR_LEFT + value * scale for value in (figure.lowest, figure.highest))
-        yield f'<text x="{_MARGIN}" y="{y}">{escape(_NAMES.get(cell.server, cell.server))}</text>'
-        yield f'<text x="{_BAR_LEFT - 8}" y="{y}" text-anchor="end">{format_number(figure.median)}</text>'
+        yield _write(_MARGIN, y, _NAMES.get(cell.server, cell.server))
+        yield _write(_BAR_LEFT - 8, y, format_number(figure.median), "end")
         yield f'<rect x="{_BAR_LEFT}" y="{y - 12}" width="{figure.median * scale:.1f}" height="15" fill="{colour}"/>'
-        yield f'<path d="M{left:.1f} {y - 4.5}H{right:.1f}" stroke="#1f2328"/>'
+        yield f'<path d="M{left:.1f} {y - 4.5}H{right:.1f}" stroke="{_INK}"/>'
+
+
+def _draw_panel(panel: Panel, bottom: int, step: float) -> Iterator[str]:
+    highest = max(2, *(max(values) for values in panel.lines.values()))
+    if panel.is_logarithmic:
+        ticks = [10**power for power in range(math.ceil(math.log10(highest)) + 1)]
+    else:
+        ticks = [math.ceil(highest / 4) * quarter for quarter in range(5)]
+    scale = (lambda value: math.log10(max(value, 1))) if panel.is_logarithmic else float
+
+    def place(value: float) -> float:
+        return bottom - (_PANEL - _TITLE) * scale(value) / scale(ticks[-1])
+
+    yield _write(_LEFT, place(ticks[-1]) - 8, panel.title)
+    for tick in ticks:
+        yield f'<path d="M{_LEFT} {place(tick):.0f}H{_WIDTH - _MARGIN}" stroke="#d0d7de"/>'
+        yield _write(_LEFT - 6, place(tick) + 4, f"{tick:,}", "end")
+    for number, (name, values) in reversed(list(enumerate(panel.lines.items()))):
+        points = " ".join(f"{_LEFT + at * step:.0f},{place(value):.0f}" for at, value in enumerate(values) if value)
+        yield f'<polyline points="{points}" fill="none" stroke="{_COLOURS[number]}" stroke-width="2"/>'
+        yield _write(_WIDTH - _MARGIN - 90 * number, place(ticks[-1]) - 8, name, "end", _COLOURS[number])
+
+
+def _write(x: float, y: float, text: str, anchor: str = "", colour: str = "") -> str:
+    style = "".join(f' {name}="{value}"' for name, value in {"text-anchor": anchor, "fill": colour}.items() if value)
+    return f'<text x="{x:.0f}" y="{y:.0f}"{style}>{escape(text)}</text>'

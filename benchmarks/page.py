@@ -142,7 +142,7 @@ def write(files: Iterable[Path], page: Path = PAGE, against: str = DEFAULT_AGAIN
 
 def render_chart() -> str:
     """Returns the chart of the stored run `core`."""
-    return chart.render(_load_run("core"))
+    return chart.draw_bars(_load_run("core"))
 
 
 def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:

@@ -1,110 +1,176 @@
-"""A proxy between a client and Redis that fails where the test says.
+"""A proxy in front of Redis, a database or a node, which fails where the test says.
 
-client ──request──► proxy ──► Redis          cut_before_request: the request never reaches Redis
-client ◄──answer─── proxy ◄── Redis          cut_before_answer:  it took effect, but the client gets no answer
-                                             hold / release:     the answer is late
-                                             bytes_per_s:        requests and answers share a slow link
+client ──► proxy ──► server
+
+cut, mend            bytes in both directions are held back, as if packets were lost
+hold, release        only answers are held back
+disconnect           all connections are closed
+lose_request         the next request never arrives, and its connection is closed
+lose_answer          the same for the next answer: its request took effect
+doomed               the same for the answer to the next request that contains these bytes
+drop_share           the same for any chunk of bytes in either direction, with this probability
+bytes_per_s          requests and answers share a slow link
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 import ssl
+from dataclasses import dataclass
+from typing import Self
 
+_CHUNK = 1 << 16
 _SLACK_S = 0.02
 
 
-class Proxy:
-    """Listens on its own Unix socket or, with `tls`, on a port of 127.0.0.1. Use it with `async with`."""
+@dataclass(frozen=True)
+class End:
+    """A Unix socket, or a TCP host and port."""
 
-    def __init__(self, target: str, tls: ssl.SSLContext | None = None, bytes_per_s: float = 0) -> None:
-        self.path = f"{target}.proxy"
-        self.port = 0
-        self.requests = 0
-        """Chunks that came from clients."""
-        self.bytes = 0
-        """Of requests and answers."""
-        self._bytes_per_s = bytes_per_s
+    path: str = ""
+    host: str = ""
+    port: int = 0
+
+    async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        if self.path:
+            return await asyncio.open_unix_connection(self.path)
+        return await asyncio.open_connection(self.host, self.port)
+
+
+class Proxy:
+    """Listens at `near` (port 0: any free port) and forwards to `far`, from `start` to `stop` or in `async with`."""
+
+    def __init__(
+        self,
+        near: End,
+        far: End,
+        rng: random.Random | None = None,
+        tls: ssl.SSLContext | None = None,
+        bytes_per_s: float = 0,
+    ) -> None:
+        self.near = near
+        self.drop_share = 0.0
+        self.doomed = b""
+        self.dropped = self.requests = 0
+        """Chunks that were lost, and chunks that came from clients."""
+        self.bytes = self.response_bytes = 0
+        """In both directions, and of answers alone."""
+        self._far, self._rng, self._tls, self._bytes_per_s = far, rng or random.Random(0), tls, bytes_per_s
         self._free_s = 0.0
-        self._target = target
-        self._tls = tls
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._writers: set[asyncio.StreamWriter] = set()
-        self._is_cutting_request = self._is_cutting_answer = False
-        self._may_answer = asyncio.Event()
-        self._may_answer.set()
+        self._is_losing = {"request": False, "answer": False}
+        self._is_open = {"request": asyncio.Event(), "answer": asyncio.Event()}
+        self.mend()
 
-    async def __aenter__(self) -> Proxy:
-        await self.listen()
+    @classmethod
+    def before(cls, path: str, tls: ssl.SSLContext | None = None, bytes_per_s: float = 0) -> Self:
+        """For a server on a Unix socket. It listens on a socket beside that or, with `tls`, on 127.0.0.1."""
+        near = End(host="127.0.0.1") if tls else End(path=f"{path}.proxy")
+        return cls(near, End(path=path), tls=tls, bytes_per_s=bytes_per_s)
+
+    async def __aenter__(self) -> Self:
+        await self.start()
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.stop()
 
-    async def listen(self) -> None:
-        if self._tls is None:
-            self._server = await asyncio.start_unix_server(self._serve, self.path)
+    async def start(self) -> None:
+        if self.near.path:
+            self._server = await asyncio.start_unix_server(self._serve, self.near.path, ssl=self._tls)
         else:
-            self._server = await asyncio.start_server(self._serve, "127.0.0.1", self.port, ssl=self._tls)
-            self.port = self._server.sockets[0].getsockname()[1]
+            self._server = await asyncio.start_server(self._serve, self.near.host, self.near.port, ssl=self._tls)
+            self.near = End(host=self.near.host, port=self._server.sockets[0].getsockname()[1])
 
     async def stop(self) -> None:
-        """Stops listening and aborts all connections. Idempotent."""
+        """Stops listening and closes all connections. Idempotent."""
         if self._server is not None:
             self._server.close()
             self._server = None
-        self.cut()
-        self._may_answer.set()
+        self.disconnect()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def cut(self) -> None:
-        """Aborts all connections."""
-        for writer in self._writers:
-            writer.transport.abort()
+        """From now on nothing gets through; connections stay open."""
+        for is_open in self._is_open.values():
+            is_open.clear()
 
-    def cut_before_request(self) -> None:
-        """Drops the next request and closes its connection."""
-        self._is_cutting_request = True
-
-    def cut_before_answer(self) -> None:
-        """Drops the next answer and closes its connection."""
-        self._is_cutting_answer = True
+    def mend(self) -> None:
+        for is_open in self._is_open.values():
+            is_open.set()
 
     def hold(self) -> None:
-        """Holds back all answers until `release`."""
-        self._may_answer.clear()
+        self._is_open["answer"].clear()
 
     def release(self) -> None:
-        self._may_answer.set()
+        self._is_open["answer"].set()
+
+    def disconnect(self) -> None:
+        for writer in self._writers:
+            writer.transport.abort()
+        for task in self._tasks:
+            task.cancel()
+
+    def lose_request(self) -> None:
+        self._is_losing["request"] = True
+
+    def lose_answer(self) -> None:
+        self._is_losing["answer"] = True
+
+    def lead_to(self, far: End) -> None:
+        """From now on another server is reached by this address. Closes the connections to the one before."""
+        self._far = far
+        self.disconnect()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        with contextlib.suppress(OSError):
-            server_reader, server_writer = await asyncio.open_unix_connection(self._target)
-            self._writers |= {writer, server_writer}
+        with contextlib.ExitStack() as stack, contextlib.suppress(OSError, asyncio.CancelledError):
+            self._writers.add(writer)
+            stack.callback(self._writers.discard, writer)
+            stack.callback(writer.transport.abort)
+            if self._server is None:
+                return
+            far_reader, far_writer = await self._far.connect()
+            stack.callback(far_writer.transport.abort)
+            is_doomed = asyncio.Event()
+            pumps = [
+                asyncio.ensure_future(self._pump("request", reader, far_writer, is_doomed)),
+                asyncio.ensure_future(self._pump("answer", far_reader, writer, is_doomed)),
+            ]
             try:
-                if self._server is None:
-                    return
-                await asyncio.gather(self._requests(reader, server_writer), self._answers(server_reader, writer))
+                await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                self._writers -= {writer, server_writer}
-                server_writer.transport.abort()
-                writer.transport.abort()
+                for pump in pumps:
+                    pump.cancel()
+                await asyncio.gather(*pumps, return_exceptions=True)
 
-    async def _requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while chunk := await reader.read(1 << 20):
-            self.requests += 1
+    async def _pump(
+        self, kind: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_doomed: asyncio.Event
+    ) -> None:
+        while chunk := await reader.read(_CHUNK):
             await self._wait_for_turn(len(chunk))
-            if self._is_cutting_request:
-                self._is_cutting_request = False
-                break
+            await self._is_open[kind].wait()
+            is_lost, self._is_losing[kind] = self._is_losing[kind], False
+            if kind == "answer":
+                self.response_bytes += len(chunk)
+                is_lost |= is_doomed.is_set()
+            else:
+                self.requests += 1
+                if self.doomed and self.doomed in chunk:
+                    self.doomed = b""
+                    is_doomed.set()
+            if is_lost or (self.drop_share and self._rng.random() < self.drop_share):
+                self.dropped += 1
+                return
             writer.write(chunk)
-        writer.transport.abort()
+            await writer.drain()
 
     async def _wait_for_turn(self, size: int) -> None:
         """The link may fall _SLACK_S behind, so that timers that fire late cost no capacity."""
@@ -115,13 +181,3 @@ class Proxy:
         self._free_s = max(self._free_s, now_s - _SLACK_S) + size / self._bytes_per_s
         if self._free_s > now_s:
             await asyncio.sleep(self._free_s - now_s)
-
-    async def _answers(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while chunk := await reader.read(1 << 20):
-            await self._wait_for_turn(len(chunk))
-            await self._may_answer.wait()
-            if self._is_cutting_answer:
-                self._is_cutting_answer = False
-                break
-            writer.write(chunk)
-        writer.transport.abort()

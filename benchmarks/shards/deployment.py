@@ -4,13 +4,12 @@ four servers can do, so the tests' proxy stands in for their limit. A limit on c
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.peers import Peer
+from benchmarks.peers import Peer, build_serve_command
 from benchmarks.running import running
 from cqs import __version__
 from deploy.cluster.redis_process import RedisProcess
@@ -31,12 +30,11 @@ async def deployed(servers: int, bytes_per_s: float, flags: Sequence[str] = ()) 
     """The proxies run in the caller's event loop."""
     async with AsyncExitStack() as stack:
         paths = [stack.enter_context(RedisProcess()).path for _ in range(servers)]
-        proxies = [await stack.enter_async_context(Proxy(path, bytes_per_s=bytes_per_s)) for path in paths]
+        proxies = [await stack.enter_async_context(Proxy.before(path, bytes_per_s=bytes_per_s)) for path in paths]
 
         def command(port: int, folder: Path) -> list[str]:
-            serve = [sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"]
-            redis = ",".join(f"unix://{proxy.path}" for proxy in proxies)
-            return [*serve, "--data-dir", str(folder), "--redis", redis, *flags]
+            redis = ",".join(f"unix://{proxy.near.path}" for proxy in proxies)
+            return build_serve_command(port, "--data-dir", str(folder), "--redis", redis, *flags)
 
         starting = running(Peer("shards", "CQS", __version__, command))
         server = await asyncio.to_thread(starting.__enter__)

@@ -15,9 +15,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks import table
+from benchmarks import chart, table
 from benchmarks.running import stop_on_signals
-from benchmarks.shards import plot
 from benchmarks.shards.deployment import BYTES_PER_S, MESSAGE_BYTES, deployed
 from cqs.client import AsyncClient
 
@@ -105,16 +104,16 @@ def main() -> None:
     runs = {name: asyncio.run(measure(tags, options.step)) for name, tags in _TAGS.items()}
     on, off = runs["on"], runs["off"]
     panels = [
-        plot.Panel("messages a second", {"sent": [one.sent for one in on]}),
-        plot.Panel("shards", {"writable": [one.writable for one in on], "readable": [one.readable for one in on]}),
-        plot.Panel(
+        chart.Panel("messages a second", {"sent": [one.sent for one in on]}),
+        chart.Panel("shards", {"writable": [one.writable for one in on], "readable": [one.readable for one in on]}),
+        chart.Panel(
             "median latency in ms",
             {"autoscaling": [one.latency_ms for one in on], "one shard": [one.latency_ms for one in off]},
             is_logarithmic=True,
         ),
     ]
     options.plot.parent.mkdir(parents=True, exist_ok=True)
-    options.plot.write_text(plot.draw(panels))
+    options.plot.write_text(chart.draw_lines(panels))
     table.save(parser, [summarize(name, seconds) for name, seconds in runs.items()])
 
 

@@ -1,132 +1,108 @@
-"""Producers and consumers that run until the server is killed, and record everything in a ledger."""
+"""The drills' load, for a server that is killed and restarted: its clients rest meanwhile, and accept no error."""
 
 from __future__ import annotations
 
 import asyncio
 import random
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.crash.ledger import Entry, Ledger
-from tests.crash.raw_client import ConnectionLost, RawClient, Refused
+from tests.crash.raw_client import RawClient
+from tests.drills.client import Client
+from tests.drills.history import LetGo, Outcome
+from tests.drills.load import IDLE_S, Load, Run
 
-VISIBILITY_S = 5
-BACKLOG_MAX = 1_500
+KEPT_SHARE = 0.2
+"""Of received messages. Half of these are given back, and the others abandoned."""
+
+
+@dataclass(frozen=True)
+class QueueLoad(Load):
+    """An endless load on one queue, so that a blocked FIFO queue holds up no other."""
+
+    name: str = ""
+    messages: int = 10**9
+    readers: int = 3
+    body_bytes: int = 320
+    hidden_s: int = 5
+    processing_s: float = 0.0
+    backlog_max: int = 1_500
+    drain_s_max: float = 120.0
+    shards: tuple[int, ...] = ()
+
+    def list_names(self) -> list[str]:
+        return [self.name]
+
+
+class StrictClient(Client):
+    """Fails at any error but a lost connection or a receipt handle that is no longer valid."""
+
+    def __init__(self, run: KilledRun, rng: random.Random) -> None:
+        super().__init__(run.ports, run.history, rng, tries=run.load.tries)
+        self._run = run
+
+    async def give_back(self, url: str, handle: str) -> None:
+        """Is not retried: after a restart, another consumer may hold the message."""
+        members = {"QueueUrl": url, "ReceiptHandle": handle, "VisibilityTimeout": 0}
+        await self._attempt("ChangeMessageVisibility", "", members, 0)
+
+    async def _wait_for_server(self) -> None:
+        await self._run.is_up.wait()
+
+    async def _attempt(
+        self, action: str, headers: str, members: dict[str, Any], wait_s: float
+    ) -> tuple[Outcome, dict[str, Any]]:
+        """Without the headers of an SDK, by which the server would recognise a retry."""
+        outcome, content = await super()._attempt(action, "", members, wait_s)
+        if (error := content.get("error", ""))[:1].isdigit():
+            assert action == "ChangeMessageVisibility" and "ReceiptHandle" in error, error
+        for failure in content.get("Failed", []):
+            assert action == "DeleteMessageBatch" and "expired" in failure["Message"], failure
+        if action == "SendMessageBatch" and not error and (group := members["Entries"][0].get("MessageGroupId")):
+            self._run.last_sends[group] = members, content["Successful"]
+        return outcome, content
 
 
 @dataclass
-class Load:
-    """One queue under load. `pending`: FIFO batches whose responses were lost, which are sent again."""
+class KilledRun(Run):
+    """Its clients call only while `is_up` is set. `last_sends`: each FIFO group's last batch, with its response."""
 
-    ledger: Ledger
-    url: str
-    rng: random.Random
-    pending: dict[str, list[Entry]] = field(default_factory=dict)
-    is_killed: bool = False
+    is_up: asyncio.Event = field(default_factory=asyncio.Event)
+    last_sends: dict[str, tuple[dict[str, Any], list[Any]]] = field(default_factory=dict)
 
-    async def send(self, port: int, groups: Sequence[str]) -> None:
-        """Sends batches, in order within each group, until the connection is lost."""
-        async with RawClient(port) as client:
-            while not self.is_killed:
-                group = self.rng.choice(groups)
-                if self.ledger.waiting > BACKLOG_MAX:
-                    await asyncio.sleep(0.02)
-                    continue
-                batch = self.pending.pop(group, None)
-                if batch is None:
-                    batch = [self.ledger.new(group) for _ in range(self.rng.choice([1, 3, 10]))]
-                try:
-                    await self.send_batch(client, batch)
-                except ConnectionLost:
-                    if self.ledger.is_fifo:
-                        self.pending[group] = batch
-                    return
+    async def repeat_sends(self) -> None:
+        """Sends `last_sends` again, which must get the same ids and sequence numbers."""
+        async with RawClient(self.ports()[-1]) as client:
+            for members, results in list(self.last_sends.values()):
+                assert (await client.call("SendMessageBatch", **members))["Successful"] == results
 
-    async def send_batch(self, client: RawClient, batch: list[Entry]) -> None:
-        by_id = {f"e{entry.number}": entry for entry in batch}
-        wire: list[dict[str, Any]] = []
-        for entry_id, entry in by_id.items():
-            fifo = {"MessageGroupId": entry.group, "MessageDeduplicationId": f"d{entry.number}"}
-            wire.append({"Id": entry_id, "MessageBody": entry.body, **(fifo if self.ledger.is_fifo else {})})
-        answer = await client.call("SendMessageBatch", QueueUrl=self.url, Entries=wire)
-        assert not answer.get("Failed"), answer
-        for result in answer["Successful"]:
-            self.ledger.sent(by_id[result["Id"]], result["MessageId"], result.get("SequenceNumber", ""))
+    async def finish(self) -> None:
+        """Readers continue, for at most `drain_s_max`, until no message is visible, in flight or delayed."""
+        give_up_s = time.monotonic() + self.load.drain_s_max
+        while (self.outstanding or await self._count_left()) and time.monotonic() < give_up_s:  # noqa: ASYNC110
+            await asyncio.sleep(IDLE_S)
+        self._is_over = True
 
-    async def receive(self, port: int) -> None:
-        """Receives, deletes most, gives some back and abandons some, until the connection is lost."""
-        async with RawClient(port) as client:
-            while True:
-                try:
-                    await self.receive_once(client, wait_s=1, keep_share=0.2)
-                except ConnectionLost:
-                    return
-
-    async def receive_once(self, client: RawClient, wait_s: int, keep_share: float) -> int:
-        started_s = time.monotonic()
-        answer = await client.call(
-            "ReceiveMessage",
-            QueueUrl=self.url,
-            MaxNumberOfMessages=self.rng.choice([1, 5, 10]),
-            WaitTimeSeconds=wait_s,
-            VisibilityTimeout=VISIBILITY_S,
-            AttributeNames=["ApproximateReceiveCount"],
-        )
-        messages = answer.get("Messages", [])
-        entries = self.ledger.received(messages, started_s, time.monotonic(), VISIBILITY_S)
-        doomed: dict[str, tuple[Entry, str]] = {}
-        for entry, message in zip(entries, messages, strict=False):
-            if self.rng.random() >= keep_share:
-                doomed[f"e{entry.number}"] = entry, message["ReceiptHandle"]
-            elif self.rng.random() < 0.5:
-                await self._give_back(client, entry, message["ReceiptHandle"])
-        if doomed:
-            await self._delete(client, doomed)
-        return len(messages)
-
-    async def _give_back(self, client: RawClient, entry: Entry, handle: str) -> None:
-        self.ledger.given_back(entry)
-        try:
-            await client.call("ChangeMessageVisibility", QueueUrl=self.url, ReceiptHandle=handle, VisibilityTimeout=0)
-        except Refused as refusal:
-            assert "ReceiptHandle" in str(refusal), refusal
-
-    async def _delete(self, client: RawClient, doomed: dict[str, tuple[Entry, str]]) -> None:
-        for entry, _ in doomed.values():
-            entry.is_delete_asked = True
-        wire = [{"Id": entry_id, "ReceiptHandle": handle} for entry_id, (_, handle) in doomed.items()]
-        answer = await client.call("DeleteMessageBatch", QueueUrl=self.url, Entries=wire)
-        now_s = time.monotonic()
-        for result in answer.get("Successful", []):
-            doomed[result["Id"]][0].deleted_s = now_s
-        for failure in answer.get("Failed", []):
-            assert "expired" in failure["Message"], failure
-            doomed[failure["Id"]][0].is_delete_asked = False
-
-    async def repeat_sends(self, port: int) -> None:
-        """After a restart: sends the last messages of each FIFO group again, which must get the same responses."""
-        async with RawClient(port) as client:
-            for batch in self.pending.values():
-                await self.send_batch(client, batch)
-            self.pending.clear()
-            for entries in list(self.ledger.groups.values()):
-                known = [entry for entry in entries if entry.is_acknowledged]
-                if known:
-                    await self.send_batch(client, known[-3:])
-
-    async def drain(self, port: int, within_s: float) -> None:
-        """Receives and deletes until no message is visible, in flight or delayed. Raises AssertionError if that takes
-        longer than `within_s`."""
-        async with RawClient(port) as client:
-            give_up = time.monotonic() + within_s
-            while time.monotonic() < give_up:
-                if not await self.receive_once(client, wait_s=1, keep_share=0) and not await self._left(client):
-                    return
-        raise AssertionError(f"{self.ledger.name} did not run empty")
-
-    async def _left(self, client: RawClient) -> int:
+    async def _count_left(self) -> int:
         names = [f"ApproximateNumberOfMessages{kind}" for kind in ("", "NotVisible", "Delayed")]
-        answer = await client.call("GetQueueAttributes", QueueUrl=self.url, AttributeNames=names)
-        return sum(map(int, answer["Attributes"].values()))
+        ((name, url),) = self.urls.items()
+        async with RawClient(self.ports()[-1]) as client:
+            answer = await client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=names)
+        self.history.left[name] = sum(map(int, answer["Attributes"].values()))
+        return self.history.left[name]
+
+    def _client(self, producer: str = "", port: int = 0) -> StrictClient:
+        return StrictClient(self, random.Random(self._rng.random()))
+
+    async def _delete(self, client: StrictClient, name: str, messages: list[dict[str, Any]]) -> bool:
+        deleted = []
+        for message in messages:
+            if self._is_enough or self._rng.random() >= KEPT_SHARE:
+                deleted.append(message)
+                continue
+            is_given_back = self.is_up.is_set() and self._rng.random() < 0.5
+            self.history.let_go.append(LetGo(name, message["MessageId"], time.monotonic(), is_given_back))
+            if is_given_back:
+                await client.give_back(self.urls[name], message["ReceiptHandle"])
+        return bool(deleted) and await super()._delete(client, name, deleted)

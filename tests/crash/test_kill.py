@@ -6,19 +6,20 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 import sqlite3
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
-from itertools import cycle, islice
 from pathlib import Path
 
 import pytest
 
 from cqs.store.sqlite.schema import FILE_NAME
-from tests.crash.ledger import REPEAT_S_MAX, Ledger
-from tests.crash.load import Load
+from tests.crash.load import KilledRun, QueueLoad
 from tests.crash.raw_client import RawClient
+from tests.crash.verdict import REPEAT_S_MAX, judge
+from tests.drills.history import Fault, Outcome
 from tests.needs import needs
 from tests.postgres_server import run_postgres
 from tests.sdk.server_process import ServerProcess
@@ -28,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 ROUNDS = 7
 ROUND_S_MIN, ROUND_S_MAX = 0.3, 4.0
-DRAIN_S_MAX = 120.0
+LOADS = QueueLoad(name="standard", writers=2), QueueLoad(name="fifo.fifo", writers=6)
 STORES = ["sqlite", pytest.param("postgres", marks=[pytest.mark.extended, needs("pg_ctlcluster")])]
 
 
@@ -42,7 +43,7 @@ def servers(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[Ser
             names.append("standby")
         servers = [ServerProcess(tmp_path / name, *flags) for name in names]
         for server in servers:
-            stack.callback(lambda server=server: server.is_running and server.kill())
+            stack.callback(server.kill)
         start(servers)
         yield servers
 
@@ -63,25 +64,19 @@ async def create(port: int, name: str, **attributes: str) -> str:
         return str((await client.call("CreateQueue", QueueName=name, Attributes=attributes))["QueueUrl"])
 
 
-async def load_until_killed(servers: list[ServerProcess], loads: list[Load], after_s: float) -> None:
-    """Runs the load, kills the servers, and waits until every client has lost its connection."""
-    fifo_groups = [["a", "b", "c"], ["d", "e", "f"]]
-    for load in loads:
-        load.is_killed = False
-    async with asyncio.TaskGroup() as tasks:
-        for load in loads:
-            for groups, server in zip(fifo_groups, cycle(servers)):
-                tasks.create_task(load.send(server.port, groups))
-            for server in islice(cycle(servers), 3):
-                tasks.create_task(load.receive(server.port))
-        await asyncio.sleep(after_s)
-        for server in reversed(servers):  # A standby that outlived the other would answer its calls with 503.
-            server.shoot()
-        for load in loads:
-            load.ledger.kills_s.append(time.monotonic())
-            load.is_killed = True
-        for server in servers:
-            await asyncio.to_thread(server.kill)
+async def kill_and_restart(servers: list[ServerProcess], runs: list[KilledRun]) -> None:
+    for run in runs:
+        run.is_up.clear()
+    for server in reversed(servers):  # A standby that outlived the other would answer its calls with 503.
+        server.send_signal(signal.SIGKILL)
+    killed_s = time.monotonic()
+    for server in servers:
+        await asyncio.to_thread(server.kill)
+    await asyncio.to_thread(start, servers)
+    for run in runs:
+        await run.repeat_sends()
+        run.history.faults.append(Fault("kill", killed_s, time.monotonic()))
+        run.is_up.set()
 
 
 @pytest.mark.timeout(400)
@@ -90,34 +85,33 @@ async def test_nothing_acknowledged_is_lost_and_nothing_deleted_returns(
     servers: list[ServerProcess], seed: int
 ) -> None:
     print(f"seed {seed}")
-    rng, server = random.Random(seed), servers[-1]
-    standard = Load(Ledger("standard", False), await create(server.port, "standard"), rng)
-    fifo = Load(Ledger("fifo", True), await create(server.port, "fifo.fifo", FifoQueue="true"), rng)
-    loads = [standard, fifo]
-    for _ in range(ROUNDS):
-        await load_until_killed(servers, loads, rng.uniform(ROUND_S_MIN, ROUND_S_MAX))
-        await asyncio.to_thread(start, servers)
-        await fifo.repeat_sends(server.port)
-    await asyncio.gather(*(load.drain(server.port, DRAIN_S_MAX) for load in loads for _ in range(3)))
-    for load in loads:
-        print(summary(load.ledger))
-    for load in loads:
-        assert load.ledger.violations == []
-        assert load.ledger.lost() == []
-        assert sum(entry.is_acknowledged for entry in load.ledger.entries.values()) > 100
-        assert sum(entry.deleted_s is not None for entry in load.ledger.entries.values()) > 100
-
-
-def summary(ledger: Ledger) -> str:
-    entries = ledger.entries.values()
-    in_time = sum(before_s <= REPEAT_S_MAX for before_s in ledger.repeats_s)
-    return (
-        f"{ledger.name}: kills {len(ledger.kills_s)} acknowledged {sum(e.is_acknowledged for e in entries)} "
-        f"deleted {sum(e.deleted_s is not None for e in entries)} lost {len(ledger.lost())} "
-        f"violations {len(ledger.violations)} repeated {len(ledger.repeats_s)} "
-        f"({in_time} received within {REPEAT_S_MAX * 1000:.0f} ms before a kill, "
-        f"earliest {max(ledger.repeats_s, default=0) * 1000:.0f} ms)"
-    )
+    rng, ports = random.Random(seed), [server.port for server in servers]
+    runs = [KilledRun(load, lambda: ports, seed) for load in LOADS]
+    async with asyncio.TaskGroup() as tasks:
+        writers = []
+        for run in runs:
+            run.is_up.set()
+            await run.create()
+            writers.append(tasks.create_task(run.write()))
+            tasks.create_task(run.read())
+        for _ in range(ROUNDS):
+            await asyncio.sleep(rng.uniform(ROUND_S_MIN, ROUND_S_MAX))
+            await kill_and_restart(servers, runs)
+        for run in runs:
+            run.stop_writing()
+        await asyncio.wait(writers, timeout=QueueLoad.drain_s_max)
+        await asyncio.gather(*(run.finish() for run in runs))
+        for writer in writers:  # One waits for ever if the backlog is lost.
+            writer.cancel()
+    for run in runs:
+        verdict, repeats_s = judge(run.history)
+        in_time, earliest_s = sum(one <= REPEAT_S_MAX for one in repeats_s), max(repeats_s, default=0)
+        print(run.load.name, verdict)
+        print(f"repeated {len(repeats_s)}: {in_time} within {REPEAT_S_MAX} s of a kill, earliest {earliest_s:.3f} s")
+        assert verdict.problems == []
+        assert verdict.acknowledged > 100
+        assert len({one.message_id for one in run.history.deletes if one.outcome is Outcome.DONE}) > 100
+        assert run.history.left == {run.load.name: 0}
 
 
 def leases_in(file: Path) -> int:

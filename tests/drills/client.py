@@ -65,6 +65,7 @@ class Client:
         call_id = uuid.uuid4()
         for left in range(self._tries - 1, -1, -1):
             headers = f"amz-sdk-invocation-id: {call_id}\r\namz-sdk-request: attempt={self._tries - left}\r\n"
+            await self._wait_for_server()
             started_s = time.monotonic()
             outcome, content = await self._attempt(action, headers, members, wait_s)
             ended_s = time.monotonic()
@@ -80,6 +81,9 @@ class Client:
             await asyncio.sleep(pause_s * (0.5 + self._rng.random() / 2))
             pause_s = min(2 * pause_s, PAUSE_MAX_S)
         return Answer(outcome, content, started_s, ended_s, unknown)
+
+    async def _wait_for_server(self) -> None:
+        """Before each attempt. A drill's client does not know when a server is down."""
 
     async def _attempt(
         self, action: str, headers: str, members: dict[str, Any], wait_s: float

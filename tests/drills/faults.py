@@ -10,11 +10,11 @@ from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore
 from tests.drills import node_faults, redis_faults, store_faults
 from tests.drills.faulting import Nemesis, Scale, fault, slow_readers
-from tests.drills.link import End
 from tests.drills.load import RESHARDED, SHARDED, Run
 from tests.drills.place import Place
 from tests.drills.refusals import THROTTLED, throttled
 from tests.drills.witnesses import PATIENCE_S, POLL_S
+from tests.proxy import End
 
 RIDDEN_OUT_SHARE = 0.001
 """With more drops, a connection lives for less time than it takes to replace it."""

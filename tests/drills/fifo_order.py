@@ -6,6 +6,8 @@ check goes through the receives, the delete requests and the messages given back
     n is received while an acknowledged m < n of its group is neither earlier in the same response,
     nor was its delete requested                                          ──►  out of order
     n is received while m of its group, of an earlier response, is held   ──►  two consumers in one group
+
+As on Amazon SQS, an n that was given back may come again while an m > n is still held.
 """
 
 from __future__ import annotations
@@ -21,10 +23,11 @@ from tests.drills.history import Delete, History, LetGo, Outcome, Receive, Send
 @dataclass
 class _Group:
     """`open`: numbers of acknowledged messages without a delete request, ascending. `held`: the receives that hold
-    messages, by number."""
+    messages, by number. `given_back`: the numbers that ever were."""
 
     open: list[int] = field(default_factory=list)
     held: dict[int, Receive] = field(default_factory=dict)
+    given_back: set[int] = field(default_factory=set)
 
 
 def disorders(history: History, clock_step_s: float) -> tuple[list[str], list[str]]:
@@ -48,6 +51,8 @@ def disorders(history: History, clock_step_s: float) -> tuple[list[str], list[st
             group.held.pop(sent.number, None)
             if isinstance(event, Delete):
                 _close(group, sent.number)
+            else:
+                group.given_back.add(sent.number)
     return broken, shared
 
 
@@ -80,6 +85,8 @@ def _ahead(group: _Group, sent: Send, receive: Receive) -> list[str]:
 
 def _others(group: _Group, sent: Send, receive: Receive, clock_step_s: float) -> list[str]:
     for number, held in group.held.items():
+        if number > sent.number and sent.number in group.given_back:
+            continue
         is_living = held.started_s + held.hidden_s - clock_step_s > receive.ended_s
         if number != sent.number and held.answer != receive.answer and is_living and held.ended_s < receive.started_s:
             return [f"{sent.queue} {sent.number} was given out while {number} of group {sent.group} was held"]

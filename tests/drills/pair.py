@@ -19,9 +19,9 @@ from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import ReplicatedPostgres
 from tests import launcher
-from tests.drills.link import End, Link
 from tests.drills.load import PROBE_S_MAX
 from tests.drills.place import Kind, Place
+from tests.proxy import End, Proxy
 
 
 class PairPlace(Place):
@@ -33,7 +33,7 @@ class PairPlace(Place):
         super().__init__(Kind.PAIR, rng, nodes=2, is_balanced=True, flags=flags)
         self.database = ReplicatedPostgres()
         self._stack.callback(self.database.stop)
-        self.links: dict[ApiNode, list[Link]] = {}
+        self.links: dict[ApiNode, list[Proxy]] = {}
 
     @property
     def standby(self) -> ApiNode:

@@ -7,7 +7,7 @@
     RING               nodes, a Redis, a ring of three Cassandra nodes (RF 3)
     TWO_DATACENTERS    a node, a Redis and a Cassandra node in each: `tests.drills.datacenters`
 
-Connections to the first Redis server and to a single Cassandra node go through a `tests.drills.link`, unless
+Connections to the first Redis server and to a single Cassandra node go through a `tests.proxy`, unless
 `is_linked` is false for Redis. Each node has its own link to Redis; `#redis` in its URL names the shared server.
 """
 
@@ -34,7 +34,7 @@ from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
 from tests import launcher
 from tests.cassandra_server import Ring, options_of, to_login_flags
-from tests.drills.link import End, Link
+from tests.proxy import End, Proxy
 from tests.redis_server import RedisProcess
 
 DISK_BYTES = 64_000_000
@@ -85,9 +85,9 @@ class Place:
         self.redis = None if kind in (Kind.EMBEDDED, Kind.PAIR) or not servers else RedisProcess()
         self._servers = servers
         self._own_flags = flags
-        self.redis_links: list[Link] = []
-        self.cassandra_links: list[Link] = []
-        self.client_links: list[Link] = []
+        self.redis_links: list[Proxy] = []
+        self.cassandra_links: list[Proxy] = []
+        self.client_links: list[Proxy] = []
         self.nodes: list[ApiNode] = []
         self.more_redis: list[RedisProcess] = []
         self.data_dir = self.folder / "node0"
@@ -253,9 +253,9 @@ class Place:
         self.cassandra_links.append(link)
         return ["--cassandra", link.near.host, "--cassandra-port", str(link.near.port)]
 
-    async def linked(self, near: End, far: End) -> Link:
+    async def linked(self, near: End, far: End) -> Proxy:
         """Starts a link, which stops with the place."""
-        link = Link(near, far, self._rng)
+        link = Proxy(near, far, self._rng)
         await link.start()
         self._stack.push_async_callback(link.stop)
         return link

@@ -10,13 +10,13 @@ import time
 
 from tests.drills.faulting import Scale, fault, rounds, slow_readers
 from tests.drills.history import POPS
-from tests.drills.link import End
 from tests.drills.load import Run
 from tests.drills.memory import watched
 from tests.drills.node_faults import standard_queues
 from tests.drills.node_reports import list_stalled
 from tests.drills.place import Place
 from tests.drills.redis_talk import copy_keys, redis_says
+from tests.proxy import End
 
 REDIS_DOWN_S = 0.5
 AFTER_S = 3.0

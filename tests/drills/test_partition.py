@@ -23,8 +23,8 @@ from cqs.identity import Role
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.checking import TIMEOUT_S
 from tests.drills.datacenters import NAMES, TwoDatacenters
-from tests.drills.link import End, Link
 from tests.needs import needs
+from tests.proxy import End, Proxy
 from tests.unit.auth.auth_node import MASTER_KEY, OURS, make_auth_node
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(TIMEOUT_S), needs("redis-server", "java", "mvn")]
@@ -44,7 +44,7 @@ async def start_linked_ring(rng):
             text = path.read_text().replace('seeds: "127.0.0.', 'seeds: "127.0.1.')
             path.write_text(f"{text}broadcast_address: {outside}\n")
             port = int(re.search(r"^storage_port: (\d+)", text, re.MULTILINE)[1])
-            links.append(Link(End(host=outside, port=port), End(host=node.address, port=port), rng))
+            links.append(Proxy(End(host=outside, port=port), End(host=node.address, port=port), rng))
             await links[-1].start()
             stack.push_async_callback(links[-1].stop)
         await asyncio.to_thread(ring.start)

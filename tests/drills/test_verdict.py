@@ -318,6 +318,13 @@ def test_group_has_one_consumer_while_a_lease_lives() -> None:
     assert over.judge().shared_groups == 0
 
 
+@pytest.mark.parametrize(("given_back", "shared"), [(1, 0), (2, 1)])
+def test_message_given_back_waits_only_for_earlier_ones_of_its_group(given_back: int, shared: int) -> None:
+    story = Story().send(1, 2, group="g").receive(1, 1, 2).let_go(2, given_back, is_given_back=True)
+
+    assert story.receive(5, given_back, count=2).delete(6, 1, 2).judge().shared_groups == shared
+
+
 def test_recovery_is_the_last_failure_after_a_fault() -> None:
     story = Story().fault(1, 2).fault(10, 11)
     story.history.calls += [Call("a", 1, 1.5, False), Call("a", 2, 2.5, False), Call("a", 2, 4, True)]

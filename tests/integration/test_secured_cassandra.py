@@ -24,10 +24,10 @@ from tests import launcher
 from tests.cassandra_server import Ring, Tuning, free_ports, options_of
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.crash.raw_client import RawClient
-from tests.drills.link import End, Link
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor
 from tests.needs import needs
+from tests.proxy import End, Proxy
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 SECURED = """
@@ -140,7 +140,7 @@ async def test_a_server_serves_over_tls_and_names_a_password_that_is_refused_lat
     settings: dict[str, str], superuser: Options, tmp_path: Path
 ) -> None:
     far = End(host="127.0.0.1", port=superuser.port)
-    link = Link(End(host="127.0.0.1"), far, random.Random(0))
+    link = Proxy(End(host="127.0.0.1"), far, random.Random(0))
     await link.start()
     node = launcher.Node("node", tmp_path, free_ports(["127.0.0.1"], 1)[0], ["--cassandra-port", str(link.near.port)])
     node.environment, body = settings, "x" * 200_000

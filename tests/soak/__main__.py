@@ -15,8 +15,8 @@ import sys
 import time
 from pathlib import Path
 
+from benchmarks import chart
 from benchmarks.running import stop_on_signals
-from benchmarks.shards import plot
 from deploy.cluster.guardrails import LOGIN_FLAGS, describe_complaints
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import Drill
@@ -55,7 +55,7 @@ async def perform(ring: Ring, options: argparse.Namespace) -> list[str]:
             run.history.write(options.output / "history.jsonl")
             if len(soak.samples) > 1:
                 panels = build_panels(soak.samples, run.history)
-                options.plot.write_text(plot.draw(panels, step_s, 60 * max(1, options.minutes // TICKS)))
+                options.plot.write_text(chart.draw_lines(panels, step_s, 60 * max(1, options.minutes // TICKS)))
                 print(*describe_growth(panels), f"plot: {options.plot}", sep="\n")
     result = Result(RULES, True, options.seed, run, judge(run.history, RULES.settle_s), time.monotonic() - began_s)
     print(result, flush=True)

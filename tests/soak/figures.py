@@ -8,7 +8,7 @@ from itertools import pairwise
 from statistics import fmean, median
 from typing import NamedTuple
 
-from benchmarks.shards.plot import Panel
+from benchmarks.chart import Panel
 from tests.drills.history import History
 
 EARLY, LATE = (0.15, 0.3), (0.85, 1.0)

@@ -19,8 +19,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from benchmarks import chart
 from benchmarks.running import stop_on_signals
-from benchmarks.shards import plot
 from deploy.pair.postgres import PostgresFailed
 from tests.drills import pair_faults
 from tests.drills.drills import Drill
@@ -97,12 +97,12 @@ class PairSoak:
     def _tell(self, run: Run) -> None:
         _, active, standby, messages, claims, backlog = zip(*self.samples[1:], strict=True)
         panels = [
-            plot.Panel("resident memory, MB", {"active": active, "standby": standby}),
+            chart.Panel("resident memory, MB", {"active": active, "standby": standby}),
             build_latency_panel([one.at_s for one in self.samples], run.history),
-            plot.Panel("tables with their indexes, MB", {"messages": messages, "dedup. ids": claims}),
-            plot.Panel("messages waiting", {"all queues": backlog}),
+            chart.Panel("tables with their indexes, MB", {"messages": messages, "dedup. ids": claims}),
+            chart.Panel("messages waiting", {"all queues": backlog}),
         ]
-        self.options.plot.write_text(plot.draw(panels, self._step_s, 60 * max(1, self.options.minutes // TICKS)))
+        self.options.plot.write_text(chart.draw_lines(panels, self._step_s, 60 * max(1, self.options.minutes // TICKS)))
         print(*describe_growth(panels), f"plot: {self.options.plot}", sep="\n", flush=True)
 
 

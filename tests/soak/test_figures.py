@@ -4,7 +4,7 @@ from itertools import accumulate
 
 import pytest
 
-from benchmarks.shards import plot
+from benchmarks import chart
 from tests.drills.history import Call, History
 from tests.drills.test_verdict import Story
 from tests.soak.figures import Sample, build_panels, describe_growth, find_growing_reads, find_silences
@@ -20,7 +20,7 @@ def test_growth_compares_the_first_calm_with_the_last_and_not_with_the_faults():
     lines = list(describe_growth(panels))
     assert "resident memory, MB, API node: early 100, late 150 (1.50 ×), highest 900" in lines
     assert "read from Cassandra per second, rows: early 7, late 7 (1.00 ×), highest 7" in lines
-    assert ">900 s<" in plot.draw(panels, step_s=10, tick_s=300)
+    assert ">900 s<" in chart.draw_lines(panels, step_s=10, tick_s=300)
 
 
 @pytest.mark.parametrize("name", ["rows", "reads"])

@@ -23,10 +23,10 @@ from cqs.testing.clock import ManualClock
 from tests.cassandra_server import Node, Ring, free_ports
 from tests.contract.cassandra.home import SECONDS_MAX, CassandraHome, OnCassandra, why_not
 from tests.contract.store.home import Maker, held, lease_of
-from tests.drills.link import End, Link
 from tests.needs import needs
 from tests.patching import replace_in
 from tests.processes import is_stopped
+from tests.proxy import End, Proxy
 
 REQUEST_MS = 3_000
 
@@ -103,7 +103,7 @@ class TestChangedAddresses(OnCassandra):
     ) -> None:
         addresses, resolve = ["127.0.0.2", "127.0.0.3"], socket.getaddrinfo
         (port,), far = free_ports(addresses, 1), End(host=keyspace.hosts[0], port=keyspace.port)
-        old, new = [Link(End(host=address, port=port), far, random.Random(0)) for address in addresses]
+        old, new = [Proxy(End(host=address, port=port), far, random.Random(0)) for address in addresses]
 
         def resolve_ours(host: str, *rest: Any, **more: Any) -> Any:
             return resolve(addresses[0] if host == "cassandra.test" else host, *rest, **more)

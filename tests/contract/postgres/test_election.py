@@ -17,8 +17,8 @@ from cqs.store.postgres.store import PostgresStore
 from cqs.store.postgres.term import Term
 from cqs.util import failures
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
-from tests.drills.link import End, Link
 from tests.needs import needs
+from tests.proxy import End, Proxy
 from tests.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
@@ -27,7 +27,7 @@ LEASE_MS, TAKEOVER_MS = int(election.LEASE_S * 1_000), int((election.LEASE_S + e
 
 @pytest.fixture
 async def link(home):
-    link = Link(End(host="127.0.0.1"), End(path=f"{home.host}/.s.PGSQL.5432"), random.Random(1))
+    link = Proxy(End(host="127.0.0.1"), End(path=f"{home.host}/.s.PGSQL.5432"), random.Random(1))
     await link.start()
     link.url = f"postgresql://postgres@127.0.0.1:{link.near.port}/postgres"
     yield link

@@ -38,13 +38,13 @@ def link_to(address: Address, timeout_s: float = 60) -> Connection:
 
 @pytest.fixture
 async def proxy(redis_process: RedisProcess) -> AsyncIterator[Proxy]:
-    async with Proxy(redis_process.path) as proxy:
+    async with Proxy.before(redis_process.path) as proxy:
         yield proxy
 
 
 @pytest.fixture
 async def link(proxy: Proxy) -> AsyncIterator[Connection]:
-    link = link_to(Address(path=proxy.path))
+    link = link_to(Address(path=proxy.near.path))
     await link.start()
     await link.call(b"PING")
     yield link
@@ -112,7 +112,7 @@ class TestBusyIsNotDead:
         await link.close()
 
     async def test_stall_of_our_own_loop_is_not_the_servers_silence(self, proxy: Proxy) -> None:
-        link = link_to(Address(path=proxy.path), timeout_s=0.5)
+        link = link_to(Address(path=proxy.near.path), timeout_s=0.5)
         await link.start()
 
         call = link.call(b"PING")
@@ -130,7 +130,7 @@ class TestLosses:
         calls = [link.call(b"PING") for _ in range(3)]
         await asyncio.sleep(0)
 
-        proxy.cut()
+        proxy.disconnect()
 
         for call in calls:
             with pytest.raises(ConnectionLost):
@@ -154,13 +154,13 @@ class TestLosses:
         assert heard == [True, True]
 
     async def test_late_answer_fails_everything_outstanding(self, proxy: Proxy) -> None:
-        link = link_to(Address(path=proxy.path), timeout_s=0.1)
+        link = link_to(Address(path=proxy.near.path), timeout_s=0.1)
         await link.start()
         assert await link.connected(60)
 
         proxy.hold()
         answers = await asyncio.gather(*(link.call(b"ECHO", b"late") for _ in range(3)), return_exceptions=True)
-        assert [str(answer) for answer in answers] == [f"Redis {proxy.path}: no answer for 0.1 s"] * 3
+        assert [str(answer) for answer in answers] == [f"Redis {proxy.near.path}: no answer for 0.1 s"] * 3
         link._timeout_s = 60
         proxy.release()
         assert await link.connected(60)
@@ -173,7 +173,7 @@ class TestLosses:
         with pytest.raises(CacheUnavailable, match="can't be reached"):
             link.call(b"PING")
 
-        await proxy.listen()
+        await proxy.start()
         assert await link.connected(60)
 
     async def test_start_returns_when_nobody_is_there(self, tmp_path: object) -> None:
@@ -265,9 +265,9 @@ async def test_databases_are_apart(redis_process: RedisProcess) -> None:
 
 async def test_tls_checks_the_certificate(redis_process: RedisProcess, tmp_path: object) -> None:
     ours, theirs = certificate(f"{tmp_path}/ours"), certificate(f"{tmp_path}/theirs")
-    async with Proxy(redis_process.path, tls=ours.server) as proxy:
-        trusting = link_to(Address(port=proxy.port, tls=ours.client))
-        distrusting = link_to(Address(port=proxy.port, tls=theirs.client))
+    async with Proxy.before(redis_process.path, tls=ours.server) as proxy:
+        trusting = link_to(Address(port=proxy.near.port, tls=ours.client))
+        distrusting = link_to(Address(port=proxy.near.port, tls=theirs.client))
         await asyncio.gather(trusting.start(), distrusting.start())
 
         assert await trusting.call(b"PING") == b"PONG"
@@ -285,8 +285,8 @@ async def test_tls_checks_the_name_at_whichever_address_accepts(redis_process, t
     monkeypatch.setattr(RESOLVER, "resolve", resolve)
     authority, server = issue(tmp_path / "ca"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(issue(tmp_path / "server", authority, "cache.test"))
-    async with Proxy(redis_process.path, tls=server) as proxy:
-        link = link_to(Address(host, proxy.port, tls=build_client_context(authority)))
+    async with Proxy.before(redis_process.path, tls=server) as proxy:
+        link = link_to(Address(host, proxy.near.port, tls=build_client_context(authority)))
         await link.start()
         if host == "cache.test":
             assert await link.call(b"PING") == b"PONG"

@@ -28,7 +28,7 @@ pytestmark = needs("redis-server")
 class TestLostReplies:
     @pytest.fixture
     async def proxy(self, own: RedisProcess) -> AsyncIterator[Proxy]:
-        async with Proxy(own.path) as proxy:
+        async with Proxy.before(own.path) as proxy:
             yield proxy
 
     @pytest.fixture(params=[SHARD, FIFO], ids=["standard", "fifo"])
@@ -37,7 +37,7 @@ class TestLostReplies:
     ) -> AsyncIterator[CacheBench]:
         monkeypatch.setattr("cqs.cache.redis.server.REGAIN_S", 60.0)
         rng = random.Random(1)
-        server = RedisServer(Address(path=proxy.path), Breaker(rng), rng, 1 << 30, 60)
+        server = RedisServer(Address(path=proxy.near.path), Breaker(rng), rng, 1 << 30, 60)
         async with cache_on(server, clock=clock) as cache:
             bench = bench_on(cache, clock, request.param)
             await bench.open()
@@ -47,7 +47,7 @@ class TestLostReplies:
         self, bench: CacheBench, proxy: Proxy
     ) -> None:
         await bench.put(1, 2, 3, 4)
-        proxy.cut_before_answer()
+        proxy.lose_answer()
 
         taken = await bench.take(2)
 
@@ -58,7 +58,7 @@ class TestLostReplies:
 
     async def test_take_that_never_arrived_is_repeated(self, bench: CacheBench, proxy: Proxy) -> None:
         await bench.put(1, 2)
-        proxy.cut_before_request()
+        proxy.lose_request()
 
         assert of(await bench.take(1)) == [1]
         assert await bench.numbers() == (1, 1, 0)
@@ -67,7 +67,7 @@ class TestLostReplies:
         self, bench: CacheBench, proxy: Proxy
     ) -> None:
         await bench.put(*range(1, 101))
-        proxy.cut_before_answer()
+        proxy.lose_answer()
 
         takes = await asyncio.gather(*(bench.take(5) for _ in range(20)))
 
@@ -75,7 +75,7 @@ class TestLostReplies:
         assert {one.receive_count for taken in takes for one in taken.received} == {1}
 
     async def test_put_whose_answer_was_lost_may_be_repeated(self, bench: CacheBench, proxy: Proxy) -> None:
-        proxy.cut_before_answer()
+        proxy.lose_answer()
         with pytest.raises(ConnectionLost):
             await bench.put(1, 2)
 
@@ -86,7 +86,7 @@ class TestLostReplies:
 
     async def test_remove_whose_answer_was_lost_may_be_repeated(self, bench: CacheBench, proxy: Proxy) -> None:
         await bench.put(1, 2)
-        proxy.cut_before_answer()
+        proxy.lose_answer()
         with pytest.raises(ConnectionLost):
             await bench.remove(1)
 
@@ -98,7 +98,7 @@ class TestLostReplies:
     async def test_give_back_whose_answer_was_lost_may_be_repeated(self, bench: CacheBench, proxy: Proxy) -> None:
         await bench.put(1)
         received = await bench.take_one()
-        proxy.cut_before_answer()
+        proxy.lose_answer()
         with pytest.raises(ConnectionLost):
             await bench.cache.give_back(bench.shard, [received.ticket])
 

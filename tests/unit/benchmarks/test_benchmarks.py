@@ -131,7 +131,9 @@ def test_chart_is_current() -> None:
 )
 def test_chart_is_to_scale_and_says_what_is_better(scenario: str, mode: str, ratio: float, better: str) -> None:
     rates = {"goaws": 400, "cqs": 100}
-    svg = chart.render(run_of(*(sample(name, 0, rate, scenario=scenario, mode=mode) for name, rate in rates.items())))
+    svg = chart.draw_bars(
+        run_of(*(sample(name, 0, rate, scenario=scenario, mode=mode) for name, rate in rates.items()))
+    )
 
     _, ours, theirs = (float(bar.attrib["width"]) for bar in ElementTree.fromstring(svg).findall("{*}rect"))
     assert ours / theirs == ratio

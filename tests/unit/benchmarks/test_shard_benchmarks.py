@@ -4,7 +4,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks.shards import plot, ramp, servers
+from benchmarks import chart
+from benchmarks.shards import ramp, servers
 
 
 def test_ramp_tells_low_load_from_high():
@@ -14,7 +15,7 @@ def test_ramp_tells_low_load_from_high():
 
 
 def test_plot_has_a_point_for_each_second_with_a_value():
-    drawn = plot.draw([plot.Panel("latency", {"on": [2, 0, 900], "off": [5]}, is_logarithmic=True)])
+    drawn = chart.draw_lines([chart.Panel("latency", {"on": [2, 0, 900], "off": [5]}, is_logarithmic=True)])
 
     lines = ElementTree.fromstring(drawn).findall("{*}polyline")
     assert [len(line.get("points").split()) for line in lines] == [1, 2]
