@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-RETRY_MIN_MS, RETRY_MAX_MS = 100, 10_000
 _DOUBLINGS_MAX = 64
 
 
@@ -12,8 +11,8 @@ _DOUBLINGS_MAX = 64
 class Backoff:
     """The pauses between attempts, which double from `first_s` up to `max_s`."""
 
-    first_s: float = RETRY_MIN_MS / 1_000
-    max_s: float = RETRY_MAX_MS / 1_000
+    first_s: float = 0.1
+    max_s: float = 10.0
     failures: int = field(default=0, init=False)
     """The number of pauses that were taken since the last success."""
 
