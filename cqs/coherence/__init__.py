@@ -6,10 +6,10 @@
     datacenters/               keeps a queue in the cache of only one data centre
     registry, registry_sync    the queues that this node knows, and their changes on other nodes
     activity, idle             which queues are swept, counted and kept in the cache
-    expiry                     apply retention to the store
+    expiry                     applies retention to the store
     clock_guard, deadlines     notice that the clock was set; correct leases and delays when it went back
     entries, sequence_order    build cache entries and leases; sort a FIFO shard's stored messages
-    intents                    surround writes to the store for the journal
+    intents                    surrounds writes to the store for the journal
     local_waiters              this node's waiting receives
 
 Each mechanism is a class that owns its state and belongs to one event loop. `shared` has what they all work with.

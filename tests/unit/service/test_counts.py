@@ -145,7 +145,8 @@ async def test_what_may_be_at_home_in_another_data_centre_is_left_there() -> Non
     queue = await lost(bench, "orders")
     here: set[int] = set()
     homes = SimpleNamespace(is_known_here=lambda shard: shard.storage_id in here)
-    filler = replace(bench.engine.coherence.filler, cluster=SimpleNamespace(homes=homes))
+    filler = bench.engine.coherence.filler
+    filler.cluster = SimpleNamespace(homes=homes)
 
     told = [filler.is_lost(queue, state) for state in Residency]
     here.add(queue.storage_id)

@@ -227,6 +227,23 @@ async def test_expired_messages_wait_for_a_redrive_policy():
     assert await bench.bodies(dead) == ["one"]
 
 
+async def test_held_messages_return_although_those_of_another_queue_can_not():
+    bench = await make_bench()
+    bad, good = [await bench.create(name, TAG, retention_ms=MINUTE_MS) for name in ("bad", "good")]
+    dead = await bench.create("dead")
+    for queue in (bad, good):
+        await bench.send(queue, queue.name)
+        await advance(bench)
+    for queue in (bad, good):
+        await queues.change_settings(bench.engine, queue, {"redrive": Redrive(dead.arn, 5)})
+    bench.cache.fail("drop", ValueError())
+
+    for expected in ("good", "bad"):
+        await bench.engine.coherence.expiry.check()
+        await advance(bench, 0)
+        assert await bench.drain(dead) == [expected]
+
+
 async def test_the_dead_letter_of_a_message_of_the_largest_size_can_be_imported_and_sent_again():
     bench = await make_bench()
     queue, dead = await create_pair(bench)

@@ -12,13 +12,22 @@ from structlog.testing import capture_logs
 
 from cqs.cache.interface import ShardSummary
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.recovery.sweep import BACKLOG_MIN, BACKLOG_TRUSTED_S, MISSING_MS, PASS_MS, POLL_MS, QUEUE_PAUSE_MS
+from cqs.coherence.recovery.sweep import (
+    BACKLOG_MIN,
+    BACKLOG_TRUSTED_S,
+    MISSING_MS,
+    PAGE_S_MAX,
+    PASS_MS,
+    POLL_MS,
+    QUEUE_PAUSE_MS,
+)
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import PERIOD_MS, Node
 from cqs.store.interface import Stored
+from cqs.util.failures import Failures
 from tests.cluster import Town
 from tests.engine import Bench, no_pause, run_loop, sleeping
 
@@ -240,6 +249,22 @@ async def test_passes_that_fail_are_told_once_an_outage() -> None:
     given_up = [line["log_level"] for line in logs if line["event"] == "sweep_given_up"]
     assert passes.index(False) == 3 and passes[-1]
     assert given_up == ["warning", "warning"]
+
+
+async def test_a_pass_over_many_queues_is_slow_and_does_not_hang() -> None:
+    town = Town()
+    a = await town.node("a")
+    a.engine.coherence.record_cold_start([await a.create(f"q{number}") for number in range(10)])
+    failures, troubles = Failures(town.clock.monotonic_s), []
+
+    async def pause(_: int) -> None:
+        town.clock.advance_ms(round(PAGE_S_MAX * 500))
+        troubles.append(failures.list_troubles())
+
+    with failures.collect():
+        await sleeping(a.engine, pause, run_loop(a.engine, "cold sweep"))
+
+    assert troubles == [[]] * 11
 
 
 async def test_what_is_deleted_while_its_page_is_looked_at_does_not_come_back() -> None:
