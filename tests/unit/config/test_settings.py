@@ -349,3 +349,10 @@ def test_queues_are_declared_by_name_besides_those_of_the_file(file: Path) -> No
         ("111122223333", "b.fifo", {}),
         ("111122223333", "a", {"team": "shop"}),
     ]
+
+
+def test_retry_dedup_under_strict_is_said_to_be_ignored() -> None:
+    assert load({"strict": "true"}, {}).warnings == load({"retry_dedup": "on"}, {}).warnings == ()
+    assert load({"strict": "true", "retry_dedup": "on"}, {}).warnings == (
+        "retry_dedup: ignored, because strict turns it off",
+    )
