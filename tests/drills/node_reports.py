@@ -17,7 +17,7 @@ _FROM_STORE = re.compile(r"^cqs_messages_from_store_total\S* (\S+)", re.MULTILIN
 _PIPELINED = re.compile(r"^cqs_calls_pipelined_total\S* (\S+)", re.MULTILINE)
 _STALLED = re.compile(r'^cqs_stalled_seconds{.*queue="([^"]*)"', re.MULTILINE)
 _STANDBYS = re.compile(r"^cqs_standby_servers (\S+)", re.MULTILINE)
-_BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*')
+_BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*|"trouble".*Background work keeps failing.*')
 
 
 def count_from_store(nodes: Sequence[ApiNode]) -> int:
@@ -56,7 +56,8 @@ def read_stalls(logs: Iterable[Path]) -> set[str]:
 
 
 def read_bugs(logs: Iterable[Path]) -> list[str]:
-    """The first line of each log about an error that no fault excuses. Nodes survive those, so nothing else tells."""
+    """The first line of each log about an error that no fault excuses, or about background work that is reported beside
+    the fault. Nodes survive those, so nothing else tells."""
     found = (_BUG.search(log.read_text(errors="replace")) for log in logs)
     return [f"a node logged {line[0]}" for line in found if line]
 

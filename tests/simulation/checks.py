@@ -40,6 +40,7 @@ def find_violations(history: History) -> list[Violation]:
         find_second_copies,
         find_withheld,
         find_merged,
+        find_false_alarms,
     )
     return sorted(violation for check in checks for violation in check(history))
 
@@ -51,6 +52,12 @@ def find_failures(history: History) -> Iterator[Violation]:
         recovery_ms = HOLD_MS + GRACE_UNANNOUNCED_MS if history.has_homes else RECOVERY_MS
         if not any(one.began <= call.ended and call.began <= one.ended + recovery_ms for one in causes):
             yield Violation(call.ended, "a call failed without a fault", (), str(call))
+
+
+def find_false_alarms(history: History) -> Iterator[Violation]:
+    """The simulation has no fault of background work itself, so /ready never names any beside an outage."""
+    for ms, text in history.alarms[:1]:
+        yield Violation(ms, "false alarm", (), text)
 
 
 def find_lost(history: History) -> Iterator[Violation]:

@@ -146,6 +146,8 @@ class History:
     """The ids of messages that a pop deleted, and of which its node reported that it would not deliver them."""
     deleters: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     """The nodes that asked the store to delete a message, by its id."""
+    alarms: list[tuple[int, str]] = field(default_factory=list)
+    """When a node reported background work as a problem of its own, and in which words."""
     purges: list[Call] = field(default_factory=list)
     faults: list[Call] = field(default_factory=list)
     partitions: list[Call] = field(default_factory=list)
