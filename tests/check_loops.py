@@ -1,7 +1,7 @@
 """The check of `make lint` that a server repeats background work only through `cqs.util.loops.Loop`.
 
-It finds each function that waits inside a `while`, sets a timer that calls it again, or starts a thread. Such a function
-is either part of a loop's step and calls `report_progress`, or is listed in EXEMPT with the reason.
+It finds each function that waits inside a `while`, sets a timer that calls it again, or starts a thread. Such a
+function is either part of a loop's step and calls `report_progress`, or is listed in EXEMPT with the reason.
 """
 
 import ast

@@ -18,12 +18,15 @@ from cqs.errors import CqsError
 from cqs.ids import Addresses
 from cqs.node import bootstrap, heartbeat
 from cqs.receipt import Receipts
+from cqs.runtime.readiness import CHECK_S
 from cqs.server import build_loops
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
 from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
 from cqs.store.scans import StoreScans
+from cqs.util.failures import HANG, STORE, Failures
+from cqs.util.loops import Loop
 from tests.simulation.api import Api
 from tests.simulation.cache import LinkConnector
 from tests.simulation.journal import JournalListener
@@ -95,7 +98,7 @@ class SimulatedNode:
     async def _supervise(self) -> None:
         """A node that can't start exits, and is started again."""
         while not self._stop.is_set():
-            with contextlib.suppress(CqsError):
+            with contextlib.suppress(CqsError), Failures(self.clock.monotonic_s).collect():
                 await self._serve()
                 break
             await asyncio.sleep(RESTART_S)
@@ -113,12 +116,23 @@ class SimulatedNode:
             engine.coherence.faults.attach(self.name, world.journals.faults.extend)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
-                record_faults = engine.coherence.faults.build_loop()
-                loops = [group.create_task(loop.run()) for loop in (*build_loops(engine), record_faults)]
+                own = engine.coherence.faults.build_loop(), self._watch_troubles(engine)
+                loops = [group.create_task(loop.run()) for loop in (*build_loops(engine), *own)]
                 await self._accept(engine)
                 for loop in loops:
                     loop.cancel()
             await engine.background.drain()
+
+    def _watch_troubles(self, engine: Engine) -> Loop:
+        """Fills `History.alarms` with what /ready would list of background work."""
+
+        def look() -> None:
+            if engine.cluster.membership.store_problem:
+                engine.background.failures.excuse(STORE, HANG)
+            for trouble in engine.background.failures.list_troubles():
+                self._world.history.alarms.append((self._world.loop.ms, f"{self.name}: {trouble.describe()}"))
+
+        return Loop("troubles", "", look, CHECK_S, self.clock)
 
     def _watch_expiry(self, engine: Engine) -> None:
         """Fills `History.expired`. A listener would not hear of a delete whose answer is lost."""
