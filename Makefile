@@ -97,6 +97,7 @@ lint: $(VENV)/.dev
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/lint-imports --no-cache --no-logo
+	$(PY) -m tests.check_loops
 	$(VENV)/bin/mypy
 
 provision:

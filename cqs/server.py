@@ -5,7 +5,7 @@
     exit 0 ─ close the store ─ end the loops ─ finish accepted requests ─ answer the pollers ─ refuse new ones
 
 A server of a pair goes through that once for each term, which is a period as the active server, and stands by in
-between. `cqs.runtime.backends` chooses the backends. A background loop that dies of a bug is started again.
+between. `cqs.runtime.backends` chooses the backends. Background work runs in `cqs.util.loops`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import contextlib
 import random
 import signal
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -258,22 +258,24 @@ class _Server:
     keys: KeyWatch
     runs: RunRecorder
 
-    def loops(self) -> list[Coroutine[object, object, None]]:
-        """Returns the background loops; they run for ever."""
-        config = self.process.loaded.config
+    def build_loops(self) -> list[Loop]:
+        """Returns the loops that run while this server serves from its store."""
+        config, engine, coherence = self.process.loaded.config, self.engine, self.engine.coherence
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
-        post = assignment.build_loop(SenderContext(self.engine, mode, self.webhook_client.post, timeout_ms))
-        own = [self.readiness.build_loop().run(), self.reloader.build_loop().run(), self.keys.build_loop().run()]
+        loops = [
+            *build_loops(engine),
+            *self.backend.list_loops(),
+            *(part.build_loop() for part in (self.readiness, self.reloader, self.keys, self.secrets, self.runs)),
+            assignment.build_loop(SenderContext(engine, mode, self.webhook_client.post, timeout_ms)),
+        ]
         if mode is not Mode.OPEN:
-            own += [self.auth.credentials.build_loop().run(), self.auth.credentials.usage.build_loop().run()]
-        own += [loop.run() for loop in (post, self.secrets.build_loop(), self.runs.build_loop())]
-        own += [loop.run() for loop in self.backend.list_loops()]
+            loops += self.auth.credentials.build_loop(), self.auth.credentials.usage.build_loop()
         if self.journal is not None:
-            own += [one(self.engine, self.journal).build_loop().run() for one in (OldestRecorder, CensusRecorder)]
-            own.append(self.engine.coherence.faults.build_loop(self.backend.poll_failure).run())
-        if settler := self.engine.coherence.intents.settler:
-            own.append(settler.build_loop().run())
-        return [*(loop.run() for loop in build_loops(self.engine)), *own]
+            loops += (one(engine, self.journal).build_loop() for one in (OldestRecorder, CensusRecorder))
+            loops.append(coherence.faults.build_loop(self.backend.poll_failure))
+        if settler := coherence.intents.settler:
+            loops.append(settler.build_loop())
+        return loops
 
 
 async def serve(
@@ -554,7 +556,7 @@ async def _run(server: _Server, stop: Shutdown) -> int:
     """Serves while the loops run; returns 0, or 1 if serving itself failed."""
     try:
         async with asyncio.TaskGroup() as group:
-            loops = [group.create_task(loop) for loop in server.loops()]
+            loops = [group.create_task(loop.run()) for loop in server.build_loops()]
             await _accept(server, stop)
             for loop in loops:
                 loop.cancel()

@@ -11,7 +11,58 @@ import sys
 from tests.unit.sources import sources
 
 CLIENTS = ("cqs/client/", "cqs/commands/", "cqs/consumer/", "cqs/transfer/", "cqs/trigger/", "cqs/testing/")
-EXEMPT = {}
+EXEMPT = {
+    # They wait on behalf of a call or a task, and end with it.
+    "cqs/api/forwarding/link.py:read",
+    "cqs/api/forwarding/relay.py:_find_server",
+    "cqs/auth/accounts.py:admit",
+    "cqs/cache/redis/sentinel.py:find_master",
+    "cqs/cache/router.py:change",
+    "cqs/cache/router.py:pin",
+    "cqs/cluster/server_changes.py:_wait_until_reached",
+    "cqs/coherence/deadlines.py:correct",
+    "cqs/coherence/loading/fill.py:fill_now",
+    "cqs/coherence/loading/loader.py:_read_batch",
+    "cqs/coherence/paths/pools.py:append",
+    "cqs/coherence/paths/pools.py:reserve_keys",
+    "cqs/coherence/paths/pop_path.py:_wait_for_lease",
+    "cqs/coherence/paths/transfer.py:remove_moved",
+    "cqs/coherence/recovery/row_heads.py:list_occupied",
+    "cqs/service/counts.py:count",
+    "cqs/service/receive.py:_wait",
+    "cqs/store/cassandra/dedup/batcher.py:_run",
+    "cqs/store/cassandra/dedup/window.py:claim",
+    "cqs/store/dedup.py:claim_all",
+    "cqs/store/postgres/password.py:_capture",
+    "cqs/util/aio.py:run_until",
+    # They are a part of a loop's step, or of the supervisor.
+    "cqs/node/statistics.py:_count",
+    "cqs/runtime/declared_users.py:_wait_for_change",
+    "cqs/service/webhooks/sender.py:_start_calls",
+    "cqs/util/loops.py:retry_forever",
+    "cqs/util/loops.py:supervise",
+    # They are the server's start, terms or stop.
+    "cqs/api/http/connections.py:drain",
+    "cqs/api/http/fast_path.py:stop",
+    "cqs/api/http/router.py:_shut_down",
+    "cqs/node/bootstrap.py:_join",
+    "cqs/node/bootstrap.py:_read_queues",
+    "cqs/runtime/gateway.py:linger",
+    "cqs/runtime/gateway.py:serve_term",
+    "cqs/server.py:_serve_terms",
+    "cqs/tracing/__init__.py:close",
+    # They carry or time out calls, which fail with them.
+    "cqs/api/forwarding/relay.py:_tick",
+    "cqs/api/parking.py:_schedule_sweep",
+    "cqs/cache/redis/connection.py:_watch",
+    "cqs/cache/redis/connection.py:_write",
+    "cqs/store/sqlite/executors.py:__init__",
+    "cqs/util/fair_semaphore.py:_keep_ticking",
+    "cqs/util/resolver.py:_begin",
+    # They end a child process with its server.
+    "cqs/journal/uploading.py:serve",
+    "cqs/util/system.py:end_with_parent",
+}
 
 _SUSPECT = re.compile(r"\bwhile\b|call_later|call_at|Thread\(")
 _PAUSES = {"sleep", "wait", "wait_for", "wait_for_any", "with_timeout"}
@@ -26,16 +77,17 @@ def find_repeaters(source):
     """Yields `path:function` and the line of each function that repeats itself and reports no progress."""
     if not _SUSPECT.search(source.text):
         return
-    for function in source.statements:
-        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef) and (line := _find_repetition(function)):
+    functions = [one for one in source.statements if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)]
+    for function in functions:
+        if line := _find_repetition(function, functions):
             yield f"{source.path}:{function.name}", line
 
 
-def _find_repetition(function):
+def _find_repetition(function, neighbours):
     for node in ast.walk(function):
         if isinstance(node, ast.While) and _stands(node) and "report_progress" not in _list_calls(node):
             return node.lineno
-        if isinstance(node, ast.Call) and (_name(node.func) == "Thread" or _is_own_timer(node, function)):
+        if isinstance(node, ast.Call) and (_name(node.func) == "Thread" or _is_own_timer(node, function, neighbours)):
             return node.lineno
     return 0
 
@@ -51,8 +103,12 @@ def _stands(loop):
     return is_pausing or (isinstance(loop.test, ast.Constant) and not has_exit)
 
 
-def _is_own_timer(call, function):
-    return _name(call.func) in _TIMERS and function.name in map(_name, call.args)
+def _is_own_timer(call, function, neighbours):
+    """Whether the call sets a timer for this function, or for one of its file that calls it."""
+    if _name(call.func) not in _TIMERS:
+        return False
+    timed = set(map(_name, call.args))
+    return function.name in timed or any(one.name in timed and function.name in _list_calls(one) for one in neighbours)
 
 
 def _list_calls(node):

@@ -20,7 +20,7 @@ from cqs.clock import Clock
 from cqs.journal.archive import open_archive
 from cqs.journal.uploading import Backlog
 from cqs.util.child_process import Child
-from cqs.util.failures import report_progress
+from cqs.util.failures import report_progress, report_success
 from cqs.util.loops import DONE, Loop, Pause
 
 RESTART_S = 1.0
@@ -119,4 +119,5 @@ class Uploader:
         elif self.backlog.failure and not backlog.failure:
             _log.info("journal_upload_resumed", url=self._url)
         self.backlog = backlog
+        report_success()
         report_progress(math.inf if backlog.oldest_ms else 0)  # While files wait, `trouble` tells of a hang.

@@ -6,38 +6,19 @@ whoever needs the work starts it again. Work that never ends is a `cqs.util.loop
 from __future__ import annotations
 
 import asyncio
-import inspect
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from pathlib import PurePath
 
 import structlog
 
-from cqs.clock import Clock
 from cqs.util.aio import with_timeout
-from cqs.util.failures import Failures, Run, Work, find_failures, report_failure, track
+from cqs.util.failures import Run, Work, find_failures, report_failure, track
 
 _log = structlog.get_logger("cqs.background")
 TASKS_MAX = 1_000
 TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
 """How many tasks of `start_in_turn` may run at once, and how many may be queued."""
 DRAIN_S_MAX = 5.0
-Loop = Callable[[], Coroutine[object, object, None]]
-
-
-async def keep_running(clock: Clock, loop: Loop, failures: Failures | None = None) -> None:
-    """Runs a loop that is no `cqs.util.loops.Loop` yet. After an error it starts again."""
-    task = asyncio.current_task()
-    while task is not None and not task.cancelling():
-        work = loop()
-        name = PurePath(work.cr_code.co_filename).stem.replace("_", " ") if inspect.iscoroutine(work) else ""
-        with track(Run(failures or find_failures(), Work(name, ""))):
-            try:
-                return await asyncio.create_task(work)
-            except Exception as error:
-                _log.critical("loop_died", exc_info=error)
-                report_failure(error)
-        await clock.sleep(1)
 
 
 class Background:

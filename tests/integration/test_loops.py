@@ -2,6 +2,7 @@
 
 import ast
 import asyncio
+import base64
 import contextlib
 import secrets
 from dataclasses import replace
@@ -23,7 +24,7 @@ from cqs.util.loops import DONE, Loop, Pause
 from tests.cassandra_server import options_of, to_flags
 from tests.check_loops import list_server_sources
 from tests.needs import needs
-from tests.postgres_server import create_database
+from tests.postgres_server import run_postgres
 from tests.receiver import Receiver
 from tests.tls import certificate
 from tests.waiting import WAIT_S_MAX, until
@@ -78,10 +79,18 @@ class Victim:
             if self._fault == "break":
                 raise ValueError("planted")
             if self._fault == "hang":
-                failures.report_progress(-self.loop.step_s_max)
-                await self._changed.wait()
+                await self._hang()
             elif not (step := await self._race(self.loop.step)).cancelled():
                 return Pause(3_600) if step.result() == DONE and self._is_kept(self.loop) else step.result()
+
+    async def _hang(self):
+        """Spares the test the time for which a step may be silent."""
+        run = failures._run.get()
+        run.step_s_max = 0
+        failures.report_progress()
+        await self._changed.wait()
+        run.step_s_max = self.loop.step_s_max
+        failures.report_progress()
 
     async def _race(self, work):
         async def run():
@@ -199,16 +208,21 @@ async def test_each_loop_of_one_server(monkeypatch, tmp_path):
         await servers.try_each("one server", partial(sns, "Publish", TopicArn=topic, Message="tea"))
 
 
+@pytest.fixture
+def postgres():
+    with run_postgres() as host:
+        yield f"postgresql://postgres@/postgres?host={host}"
+
+
 @needs("pg_ctlcluster")
-async def test_each_loop_of_a_pair(monkeypatch, tmp_path, postgres_host):
+async def test_each_loop_of_a_pair(monkeypatch, tmp_path, postgres):
     wait_for_term = standby.wait_for_term
     monkeypatch.setattr(standby, "wait_for_term", lambda *given, **_: wait_for_term(*given, has_intents=True))
     certificate(str(tmp_path / "tls"))
-    database = await asyncio.to_thread(create_database, postgres_host)
     settings = {
-        "postgres": f"postgresql://postgres@/{database}?host={postgres_host}",
+        "postgres": postgres,
         "auth": "signed",
-        "master_key": secrets.token_urlsafe(32),
+        "master_key": base64.b64encode(secrets.token_bytes(32)).decode(),
         "tls_cert": str(tmp_path / "tls.pem"),
         "tls_key": str(tmp_path / "tls.pem"),
     }

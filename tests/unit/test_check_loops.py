@@ -17,6 +17,7 @@ def check(*lines, exempt=()):
         ("async def run():", " while is_on:", "  await clock.sleep(1)"),
         ("async def run():", " while True:", "  if await event.wait():", "   return"),
         ("class Own:", " def run(self):", "  loop.call_later(1, self.run)"),
+        ("def run():", " loop.call_later(1, tick)", "def tick():", " run()"),
         ("def run():", " threading.Thread(target=step).start()"),
     ],
 )
