@@ -28,6 +28,7 @@ SECTIONS = {
         "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
         "backup": ("server.backup", "Copy the store of an embedded server to a file."),
         "restore": ("server.restore", "Make such a file the store of an embedded server."),
+        "unpack": ("server.unpack", "Write the manual, alert rules and other files for deployment to a folder."),
     },
     "Queues and messages": {
         "ls": ("queues.ls", "List queues."),
@@ -110,7 +111,8 @@ class _Lazy(click.Group):
 def cli() -> None:
     """CQS, a durable queue server compatible with Amazon SQS.
 
-    Start with `cqs serve`. `cqs COMMAND --help` describes a command.
+    Start with `cqs serve`. `cqs COMMAND --help` describes a command. `cqs unpack FOLDER` writes the manual, to which
+    paths that begin with docs/ refer.
     """
 
 

@@ -48,6 +48,8 @@ def as_text(findings: Sequence[Finding]) -> str:
         lines.append(f"{one.level.value:8} {one.part}: {one.text}")
         if one.to_do:
             lines.append(f"{'':8} -> {one.to_do}")
+    if any(" docs/" in one.to_do for one in findings):
+        lines.append("`cqs unpack FOLDER` writes the manual, docs/, to a folder.")
     errors, warnings = [sum(one.level is level for one in findings) for level in (Level.ERROR, Level.WARNING)]
     totals = f"{counted(errors, 'error')}, {counted(warnings, 'warning')}."
     lines.append(totals if errors or warnings else "All is well.")

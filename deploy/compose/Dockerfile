@@ -1,13 +1,15 @@
-# CQS with the clients of PostgreSQL, Redis, Cassandra and S3. From the repository's root:
+# CQS with the clients of PostgreSQL, Redis, Cassandra and S3. From the repository's root, or from a folder
+# with the wheel after `cqs unpack .`:
 #   docker build -f deploy/compose/Dockerfile -t cqs .
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.14-slim AS build
 COPY . /source
-RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra,otel,s3]"
+RUN if [ -f /source/pyproject.toml ]; then echo /source; else ls /source/cqs_server-*.whl; fi > /package
+RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "$(cat /package)[postgres,redis,cassandra,otel,s3]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
 FROM build AS build-audit
-RUN /opt/cqs/bin/pip install --no-cache-dir "/source[spark]"
+RUN /opt/cqs/bin/pip install --no-cache-dir "$(cat /package)[spark]"
 
 # With `--target audit`: an image for `cqs audit`, which also has Spark and Java.
 FROM python:3.14-slim AS audit

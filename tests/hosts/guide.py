@@ -1,4 +1,4 @@
-"""Follows the steps that the guides of the pair and the cluster have in common."""
+"""Follows the steps that the install guides have in common."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from deploy.cluster.api_node import ROOT
+from tests import wheel
 from tests.hosts.network import Host, Network
 from tests.waiting import wait_until
 
@@ -61,23 +62,26 @@ class Service:
     process: subprocess.Popen[bytes]
 
     def __init__(self, host: Host, unit: str) -> None:
-        self.host, self._unit = host, parse_variables((ROOT / "deploy/systemd" / unit).read_text())
+        """`unit` is a file of deploy/systemd, or an absolute path on the host."""
+        self.host, self._unit = host, parse_variables(host.run("cat", ROOT / "deploy/systemd" / unit).stdout)
 
     def start(self) -> None:
         unit = self._unit
-        words = ["setpriv", "--pdeathsig=keep", f"--reuid={unit['User']}", f"--regid={unit['Group']}", "--init-groups"]
+        user, group = unit["User"], unit.get("Group", unit["User"])
+        words = ["setpriv", "--pdeathsig=keep", f"--reuid={user}", f"--regid={group}", "--init-groups"]
         if capability := unit.get("AmbientCapabilities", "").removeprefix("CAP_").lower():
             words += [f"--inh-caps=+{capability}", f"--ambient-caps=+{capability}"]
         variables = parse_variables(self.host.run("cat", unit.get("EnvironmentFile", "/dev/null")).stdout)
         words += ["--reset-env", "env", *(f"{name}={value}" for name, value in variables.items())]
-        self.process = self.host.start(*words, *unit["ExecStart"].split(), cwd="/")
+        command = re.sub(r"\$(\w+)", lambda found: variables[found[1]].strip('"'), unit["ExecStart"])
+        self.process = self.host.start(*words, *command.split(), cwd="/")
 
-    def wait(self, url: str, authority: Authority) -> None:
+    def wait(self, url: str, authority: Authority | None = None) -> None:
         """Returns when the URL answers its host with 200."""
 
         def is_answering() -> bool:
             assert self.process.poll() is None, self.host.end_of_log()
-            return self.host.fetch(url, authority=authority.file)[0] == 200
+            return self.host.fetch(url, authority=authority and authority.file)[0] == 200
 
         wait_until(is_answering, 120, explain=self.host.end_of_log)
 
@@ -97,21 +101,22 @@ def run_shell(host: Host, script: str, user: str = "root", typed: str = "", **va
     return host.run(*words, "bash", "-ec", script, input=typed, cwd=host.folder).stdout
 
 
-def install_cqs(network: Network, guide: Guide, hosts: list[Host]) -> None:
-    """The hosts reach no package index, so pip runs once, outside, and they share its environment."""
+def install_cqs(network: Network, pip_command: str, hosts: list[Host]) -> None:
+    """Does step 1 of one server in each host's folder, with only the wheel. The hosts reach no package index, so pip
+    runs once, outside, and they share its environment."""
     environment = network.folder / "environment"
+    wheel.build(ROOT, "wheel", network.folder)
     subprocess.run([SYSTEM_PYTHON, "-m", "venv", "--without-pip", environment], check=True)
-    pip, *words = shlex.split(guide.find_command("pip install"))
-    subprocess.run(
-        [sys.executable, "-m", pip, "--python", environment, *words, "-q", "--no-compile"], cwd=ROOT, check=True
-    )
+    pip = shlex.join([sys.executable, "-m", "pip", "--python", str(environment)])
+    command = f"{pip} {pip_command.removeprefix('pip ')} -q --no-compile"
+    subprocess.run(["env", "-u", "PYTHONPATH", "bash", "-ec", command], cwd=network.folder, check=True)
     script = re.sub(
         r"(?m)^.*pip install.*", f"ln -sT {environment} /opt/cqs", Guide("one-server.md").find_block("useradd")
     )
     for host in hosts:
         for path in ("/opt", "/var/lib"):
             host.make_private(path)
-        run_shell(host, f"cd {shlex.quote(str(ROOT))}\n{script}")
+        run_shell(host, script)
 
 
 def create_users(host: Host, script: str) -> dict[str, str]:

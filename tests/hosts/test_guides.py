@@ -1,5 +1,6 @@
-"""The guides of the pair and the cluster, with the names, addresses, paths and users that they print."""
+"""The guides of one server, the pair and the cluster, with the names, addresses, paths and users that they print."""
 
+import json
 import re
 import time
 import tomllib
@@ -7,9 +8,9 @@ import uuid
 from urllib.parse import urlsplit
 
 import pytest
+import yaml
 from botocore.exceptions import ClientError
 
-from deploy.cluster.api_node import ROOT
 from tests.hosts.guide import (
     SYSTEM_PYTHON,
     Authority,
@@ -18,11 +19,12 @@ from tests.hosts.guide import (
     connect,
     create_users,
     install_cqs,
+    parse_variables,
     run_shell,
     start_balancer,
 )
 from tests.hosts.network import kill
-from tests.hosts.setups import needs_cluster, needs_pair, start_cassandra, start_postgres, start_redis
+from tests.hosts.setups import needs_cluster, needs_network, needs_pair, start_cassandra, start_postgres, start_redis
 from tests.needs import needs
 from tests.waiting import wait_until
 
@@ -74,7 +76,7 @@ class Installation:
         self.settings = tomllib.loads(self.config)
         self.url = self.settings["public_url"]
         self.certificate, self.key = self.authority.issue(urlsplit(self.url).hostname, *names)
-        install_cqs(network, self.guide, self.hosts)
+        install_cqs(network, self.guide.find_command("pip install"), self.hosts)
 
     def configure_servers(self):
         for host in self.hosts:
@@ -95,7 +97,9 @@ class Installation:
             host.write("/etc/cqs/ca.pem", self.authority.file.read_text())
             variables = self.guide.find_block("CERTIFICATE=")
             self.balancers.append(
-                start_balancer(host, (ROOT / config).read_text(), variables, self.certificate + self.key)
+                start_balancer(
+                    host, (self.hosts[0].folder / config).read_text(), variables, self.certificate + self.key
+                )
             )
         self.network.records[urlsplit(self.url).hostname] = [FLOATING_ADDRESS]
         self._give_floating_address(self.balancers[0])
@@ -120,10 +124,10 @@ class Installation:
         return report
 
     def drain_first_server(self):
-        key = create_users(self.hosts[1], "cqs key add admin --config /etc/cqs.toml")
+        key = parse_variables(run_shell(self.hosts[0], "cat /etc/cqs/ops.env"))
         url = self.settings["node_url"]
-        command = self.guide.find_command("cqs drain --endpoint") + " || true"  # A new key takes some seconds.
-        wait_until(lambda: run_shell(self.hosts[1], command, AWS_CA_BUNDLE=str(self.authority.file), **key), 120)
+        command = self.guide.find_command("cqs drain --endpoint")
+        run_shell(self.hosts[1], command, AWS_CA_BUNDLE=str(self.authority.file), **key)
         wait_until(lambda: self.probe(f"{url}/ready") == 503, 120)
 
 
@@ -165,6 +169,47 @@ def start_database(network, authority):
     primary.ask("SELECT pg_reload_conf()")
     wait_until(lambda: primary.ask("SELECT sync_state FROM pg_stat_replication") == "sync", 120)
     return primary, replica
+
+
+@needs_network
+@needs("prometheus")
+def test_the_guide_of_one_server(network):
+    guide, host = Guide("one-server.md"), network.add_host("queue")
+
+    def find_step(part):
+        """`Service` stands in for systemctl, and the machine has the packages."""
+        return re.sub(r"(?m)^(systemctl|apt-get) .*", "", guide.find_block(part))
+
+    def ask_prometheus(path):
+        return json.loads(host.fetch(f"http://127.0.0.1:9090/api/v1/{path}")[1])["data"]
+
+    install_cqs(network, re.search("pip install.*", guide.find_block("useradd"))[0], [host])
+    run_shell(host, "cat > /etc/cqs.toml", typed=guide.find_block("data_dir ="))
+    application_key = create_users(host, find_step("cqs user add"))
+    server = Service(host, "/etc/systemd/system/cqs.service")
+    server.start()
+    server.wait("http://127.0.0.1:9324/ready")
+    print(run_shell(host, find_step("cqs doctor")))
+    run_shell(host, find_step("apt-get"))
+    prometheus = Service(host, "/lib/systemd/system/prometheus.service")
+    prometheus.start()
+    prometheus.wait("http://127.0.0.1:9090/-/ready")
+
+    assert run_shell(host, "stat -c %a /etc/cqs/ops.env") == "600\n"
+    operator_key = parse_variables(run_shell(host, "cat /etc/cqs/ops.env"))
+    run_shell(host, "cqs create jobs --dead-letter jobs-dead && cqs send jobs-dead failed", **operator_key)
+    assert "not authorized" in run_shell(host, "cqs pause jobs 2>&1 || true", **application_key)
+    run_shell(host, "cqs pause jobs && cqs redrive jobs-dead --to jobs --wait", **operator_key)
+    assert "failed" not in run_shell(host, "cqs receive jobs", **application_key)
+    run_shell(host, "cqs resume jobs", **operator_key)
+    assert "failed" in run_shell(host, "cqs receive jobs", **application_key)
+
+    shipped = yaml.safe_load((host.folder / "deploy/prometheus/alerts.yml").read_text())["groups"]
+    loaded = ask_prometheus("rules")["groups"]
+    assert {one["name"]: len(one["rules"]) for one in loaded} == {one["name"]: len(one["rules"]) for one in shipped}
+    wait_until(lambda: [one["health"] for one in ask_prometheus("targets")["activeTargets"]] == ["up"], 120)
+    run_shell(host, guide.find_block("install -d -o cqs -g cqs -m 700 /backup").replace("/backup/", "/var/lib/backup/"))
+    server.stop()
 
 
 @needs_pair

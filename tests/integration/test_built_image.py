@@ -52,7 +52,7 @@ def make_base(buildah, folder):
 def download_wheels(folder):
     """Fetches what the Dockerfile installs. This pip does it, because it has the machine's index and certificates."""
     backend = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
-    extras = re.search(r"/source(\[.*\])", DOCKERFILE.read_text())[1]
+    extras = re.search(r"/package\)(\[.*\])", DOCKERFILE.read_text())[1]
     options = "--only-binary=:all:", f"--python-version={DEBIAN_PYTHON}", f"--dest={folder}"
     run(sys.executable, "-m", "pip", "download", *options, f"{ROOT}{extras}", *backend)
 

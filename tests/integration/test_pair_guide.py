@@ -193,7 +193,7 @@ def test_the_steps_lead_to_a_pair_with_tls_that_knows_its_clients_and_hands_over
         doctor = reader.run(find_command("cqs doctor --config"))
         assert ("with a synchronous replica" in doctor, "is active; standing by" in doctor) == (True, True), doctor
 
-        reader.use_key("cqs key add admin --config /etc/cqs.toml")
+        reader.use_key(find_command("export \\$") + " && env")
         wait_until(lambda: "has handed over" in reader.run(find_command("cqs drain ") + " || true"))
         sqs.create_queue(QueueName="jobs-later")
 

@@ -148,10 +148,10 @@ def test_data_and_secrets_lie_where_they_are_looked_for(path: Path) -> None:
     assert pod_of(path)["spec"]["securityContext"]["fsGroup"] == pod_of(path)["spec"]["securityContext"]["runAsUser"]
 
 
-def test_the_unit_says_where_its_data_lie(tmp_path: Path) -> None:
+def test_the_unit_and_the_guide_agree_where_the_data_lie(tmp_path: Path) -> None:
     """In the file of settings, which the other commands read too: they do not see the environment of the unit."""
     text = UNIT.read_text()
-    (line,) = re.findall(r"^#   echo '(.*)' > /etc/cqs\.toml", text, re.MULTILINE)
+    (line,) = re.findall(r"data_dir = .*", (ROOT / "docs/guides/one-server.md").read_text())
     file = tmp_path / "cqs.toml"
     file.write_text(line)
     config = load({}, {}, str(file)).config
