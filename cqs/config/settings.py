@@ -363,7 +363,8 @@ class Behaviour:
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Let CreateQueue ignore and log unknown attributes, and let topics have tags and policies that AWS refuses.",
+        "Let CreateQueue ignore and log unknown attributes, and accept without a warning the topic tags and policies "
+        "that AWS refuses.",
     )
     is_auto_create: bool = setting(
         False,

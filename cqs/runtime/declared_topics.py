@@ -18,7 +18,7 @@ from cqs.errors import ConfigError, NotFound, SqsError
 from cqs.identity import Caller
 from cqs.queue import QueueName
 from cqs.service.engine import Engine
-from cqs.service.topics import rules, subscriptions, topics
+from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import passwords
 from cqs.topic import Topic, TopicName, infer_attributes
 
@@ -28,6 +28,7 @@ async def declare(
 ) -> list[str]:
     """Creates or updates the declared topics and subscriptions, whose queues must exist. Raises ConfigError, naming the
     topic, the subscription and the reason; for each optional subscription that is refused, returns such a text instead.
+    It also returns a warning for each tag or policy that SNS would refuse.
     If an account other than `home`, the server's own, owns the topic or one of its subscriptions, and so may be the
     cause, the text is added to `refused`, if that is given."""
     warnings = []
@@ -47,6 +48,9 @@ async def declare(
         except ConfigError as error:
             await refuse(wanted, error)
             continue
+        if not engine.tuning.is_lenient_attributes:
+            unportable = portability.describe(portability.list_topic_faults(wanted.attributes, wanted.tags))
+            warnings += [f"config: topic {wanted.name!r}: ({wanted.origin}) {text}" for text in unportable]
         for subscription in wanted.subscriptions:
             try:
                 with _blaming(f"topic {wanted.name!r}, subscription {subscription.label!r}", wanted.origin):
@@ -63,6 +67,7 @@ async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
     key = TopicName(wanted.account, wanted.name)
     attributes = {**infer_attributes(key.name), **wanted.attributes}
     existing = await topics.find(engine, key)
+    portability.refuse_if_strict(engine.tuning, portability.list_topic_faults(attributes, wanted.tags, existing))
     if existing is None:
         return await topics.create(engine, key, attributes, wanted.tags)
     await topics.tag(engine, existing, wanted.tags)

@@ -22,6 +22,7 @@ from cqs.config.topics import FILTER_SCOPES
 from cqs.errors import SUBSCRIPTION_EXISTS
 from cqs.service.permissions import add_topic_statement
 from cqs.service.pools.rules import infer_type
+from cqs.service.topics import portability
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer.export_format import SubscriptionEntry
 from cqs.transfer.topic_calls import create_topic, describe_topic, find_topic, list_topics
@@ -49,6 +50,7 @@ def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str],
     attributes = read_queue_attributes(attribute)
     arn = create_topic(session.client, add_fifo_suffix(name) if is_fifo else name, attributes, pairs("--tag", tag))
     session.warn(*check_resource_policy(attributes.get("Policy", ""), arn))
+    session.warn(*portability.describe(portability.list_topic_faults(attributes, pairs("--tag", tag))))
     session.report({"TopicArn": arn}, arn)
 
 

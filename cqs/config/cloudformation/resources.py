@@ -255,6 +255,8 @@ class _Translation:
             fact = f"the {word} {table['name']} has several policies"
             self._warnings.append(f"{origin.place}: {fact}; they are merged, but AWS keeps only one")
         merged = [{key: part for key, part in one.items() if key != "Sid"} for one in earlier] + policy["Statement"]
+        if earlier and word == _WORDS[TOPIC]:  # SNS wants a Sid in each statement.
+            merged = [one | {"Sid": f"Merged{number}"} for number, one in enumerate(merged, 1)]
         text = json.dumps(policy | {"Statement": merged}, ensure_ascii=False, separators=(",", ":"))
         origin.spend(len(text))
         table["attributes"]["Policy"] = _ARN.sub(self._localize, text)

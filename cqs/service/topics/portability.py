@@ -1,8 +1,8 @@
-"""Refuses input that would work here but not on Amazon SNS, so that a program tested here also runs there. The rules
-come from SNS's developer guide and from its errors.
+"""Finds input that works here but not on Amazon SNS, so that a program tested here also runs there. The rules come from
+SNS's developer guide and from its errors.
 
-Earlier releases accepted such input, so unlike `rules`, these checks apply only to what an API call newly brings. What
-is stored, declared in a file or being imported passes. The checks raise InvalidParameter.
+A server accepts such input with a warning. A strict one refuses it, unless it is stored already, and one with
+`lenient_attributes` does neither. What a policy grants does not depend on these checks (`cqs.auth.policy.parser`).
 """
 
 from __future__ import annotations
@@ -11,11 +11,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+import structlog
+
 from cqs import limits
 from cqs.auth.policy import parser
 from cqs.auth.topics import TOPIC_GRANTS
 from cqs.errors import InvalidParameter
-from cqs.topic import EMAIL_PROTOCOLS, Subscription
+from cqs.service.engine import Tuning
+from cqs.topic import EMAIL_PROTOCOLS, Subscription, Topic
 
 STATEMENTS_MAX, PRINCIPALS_MAX = 100, 200
 _OTHER_ACTIONS = (
@@ -27,60 +30,87 @@ _ACTIONS = {"*", *(f"sns:{name}".lower() for name in (*TOPIC_GRANTS, *_OTHER_ACT
 _BAD_IN_TAG = re.compile(r"[^\w\s.:/=+@\x80-\U0010ffff-]")
 """Matches a character that SNS refuses in a tag. It matches only ASCII, since which other characters SNS refuses is not
 known."""
+WARNINGS_MAX = 10
+_log = structlog.get_logger("cqs.topics")
 
 
-class _Fault(NamedTuple):
+class Fault(NamedTuple):
+    """Holds the text with which SNS refuses something, and what to do about it."""
+
     reason: str
     advice: str
 
 
-def check_tags(tags: Mapping[str, str], stored: Mapping[str, str]) -> None:
-    """Checks the characters of the tags that differ from the stored ones."""
+def check(tuning: Tuning, topic_name: str, faults: Iterable[Fault]) -> None:
+    """Logs the faults of an API call. On a strict server, raises InvalidParameter instead."""
+    found = list(faults)
+    refuse_if_strict(tuning, found)
+    if found and not tuning.is_lenient_attributes:
+        _log.warning("sns_would_refuse", topic=topic_name[:256], hint=" ".join(describe(found)))
+
+
+def refuse_if_strict(tuning: Tuning, faults: Iterable[Fault]) -> None:
+    """Raises InvalidParameter for the first fault, if the server is strict and not lenient."""
+    if tuning.is_strict and not tuning.is_lenient_attributes:
+        for reason, advice in faults:
+            raise InvalidParameter(reason, f"{advice}, or give the server the setting lenient_attributes = true.")
+
+
+def describe(faults: Iterable[Fault]) -> list[str]:
+    """Returns a warning, safe to print, for each of the first different faults."""
+    first = list(dict.fromkeys(faults))[:WARNINGS_MAX]
+    return [f'SNS would answer "{reason}". {advice}.' for reason, advice in first]
+
+
+def list_topic_faults(
+    attributes: Mapping[str, str], tags: Mapping[str, str], stored: Topic | None = None
+) -> list[Fault]:
+    """Returns the faults of these tags and of the policy among the attributes, except those of the stored topic."""
+    old_tags, old_policy = (stored.tags, stored.attributes.get("Policy", "")) if stored else ({}, "")
+    return [*list_tag_faults(tags, old_tags), *list_policy_faults(attributes.get("Policy", ""), old_policy)]
+
+
+def list_tag_faults(tags: Mapping[str, str], stored: Mapping[str, str]) -> Iterator[Fault]:
+    """Yields a fault for each tag that differs from the stored one and has a character that SNS refuses."""
     for key, value in tags.items():
         if stored.get(key) != value and (bad := _BAD_IN_TAG.search(key + value)):
             advice = f"Remove {bad[0]!r} from the tag {key[: limits.TAG_KEY_MAX]!r}"
-            raise _refuse("Tags Reason: The given tag(s) contain invalid characters", advice)
+            yield Fault("Tags Reason: The given tag(s) contain invalid characters", advice)
 
 
-def check_tag_keys(keys: Iterable[str]) -> None:
-    """Checks the keys of UntagResource."""
+def list_key_faults(keys: Iterable[str]) -> Iterator[Fault]:
+    """Yields the fault of the keys of UntagResource, if they have one."""
     if not all(1 <= len(key) <= limits.TAG_KEY_MAX for key in keys):
-        raise _refuse(f"TagKeys Reason: A key has 1 to {limits.TAG_KEY_MAX} characters", "Leave out the others")
+        yield Fault(f"TagKeys Reason: A key has 1 to {limits.TAG_KEY_MAX} characters", "Leave out the others")
 
 
-def check_policy(text: str, stored: str) -> None:
-    """Refuses a fault that the stored policy does not have. Grammar and size are left to `rules`."""
+def list_policy_faults(text: str, stored: str) -> list[Fault]:
+    """Returns the faults that the stored policy does not have. Grammar and size are left to `rules`."""
     known = set(_list_faults(stored))
-    for fault in _list_faults(text):
-        if fault not in known:
-            raise _refuse(*fault)
+    return [fault for fault in _list_faults(text) if fault not in known]
 
 
-def check_subscription(new: Subscription, stored: Subscription | None) -> None:
-    """Checks that the attributes suit the protocol."""
+def list_subscription_faults(new: Subscription, stored: Subscription | None) -> Iterator[Fault]:
+    """Yields a fault if the attributes do not suit the protocol."""
     if new.protocol in EMAIL_PROTOCOLS and new.is_raw and not (stored and stored.is_raw):
         reason = f"Delivery protocol [{new.protocol}] does not support raw message delivery."
-        raise _refuse(reason, "Leave out RawMessageDelivery")
+        yield Fault(reason, "Leave out RawMessageDelivery")
 
 
-def _list_faults(text: str) -> Iterator[_Fault]:
+def _list_faults(text: str) -> Iterator[Fault]:
     if len(text) > limits.TOPIC_POLICY_SIZE_MAX or parser.read_stored(text) is None:
         return
     _, statements = parser.decode(text)
     if len(statements) > STATEMENTS_MAX:
-        yield _Fault(f"Policy Error: A policy has at most {STATEMENTS_MAX} statements", "Merge some")
+        yield Fault(f"Policy Error: A policy has at most {STATEMENTS_MAX} statements", "Merge some")
     if sum("Sid" not in one for one in statements) > 1:
-        yield _Fault("Every policy statement must have a unique ID", "Give each statement a Sid")
+        yield Fault("Every policy statement must have a unique ID", "Give each statement a Sid")
     for one in statements:
         for action in parser.list_texts(one.get("Action"), "Action"):
             if action.lower() not in _ACTIONS:
                 advice = f"Replace {action[:100]!r} by actions on a topic, such as sns:Publish"
-                yield _Fault("Policy statement action out of service scope!", advice)
+                yield Fault("Policy statement action out of service scope!", advice)
         if len(set(parser.list_texts(parser.get_member(one, "Resource"), "Resource"))) != 1:
-            yield _Fault("Policy statement must apply to a single resource!", "Give the topic's ARN as the Resource")
+            yield Fault("Policy statement must apply to a single resource!", "Give the topic's ARN as the Resource")
         if not 1 <= len(set(parser.list_principals(one))) <= PRINCIPALS_MAX:
-            yield _Fault(f"Policy Error: A statement has 1 to {PRINCIPALS_MAX} principals", "Correct the Principal")
-
-
-def _refuse(reason: str, advice: str) -> InvalidParameter:
-    return InvalidParameter(reason, f"{advice}, or give the server the setting lenient_attributes = true.")
+            yield Fault(f"Policy Error: A statement has 1 to {PRINCIPALS_MAX} principals", "Correct the Principal")

@@ -95,7 +95,7 @@ def _fill_pool(sqs: Any) -> None:
 
 def _fill_topics(sns: Any) -> None:
     sns.create_topic(Name="payments.fifo", Attributes={"FifoTopic": "true", "ContentBasedDeduplication": "true"})
-    tags = [{"Key": "team", "Value": PLAIN_TEXTS[1]}]  # Only a server with lenient_attributes takes this one.
+    tags = [{"Key": "team", "Value": PLAIN_TEXTS[1]}]
     topic = sns.create_topic(Name="events", Attributes={"DisplayName": PLAIN_TEXTS[0]}, Tags=tags)["TopicArn"]
     queues = f"arn:aws:sqs:us-east-1:{ACCOUNT}:"
     redrive = json.dumps({"deadLetterTargetArn": queues + "orders-dead"})

@@ -1,16 +1,23 @@
-"""The API refuses the tags, policies and attributes that SNS refuses, but not those that are in use already."""
+"""The tags, policies and attributes that SNS refuses, and 0.6.0 took, cause a warning. A strict server refuses them,
+unless they are in use already."""
 
 import asyncio
 import json
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
+from structlog.testing import capture_logs
 
+from cqs.auth.topics import authorize
 from cqs.client import CallFailed, Client
+from cqs.config import load
+from cqs.errors import AccessDenied, ConfigError
+from cqs.identity import Caller, Mode
+from cqs.runtime import declared_topics
 from cqs.service.engine import Tuning
 from cqs.service.topics import topics
 from cqs.topic import TopicName
-from tests.engine import ACCOUNT
+from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell
 from tests.unit.commands.test_topic import SNS
@@ -29,6 +36,12 @@ WILDCARD = write_policy({"Action": "sns:*"})
 
 @pytest.fixture
 async def node():
+    async with measured(tuning=Tuning(is_strict=True)) as running:
+        yield running
+
+
+@pytest.fixture
+async def usual():
     async with measured() as running:
         yield running
 
@@ -45,7 +58,11 @@ async def set_policy(node, policy):
     await call(node, "SetTopicAttributes", TopicArn=ARN, AttributeName="Policy", AttributeValue=policy)
 
 
-@pytest.mark.parametrize(
+def list_hints(logs):
+    return [one["hint"] for one in logs if one["event"] == "sns_would_refuse"]
+
+
+each_policy = pytest.mark.parametrize(
     ("statements", "reason"),
     [
         ([{"Action": "sns:*"}], "out of service scope"),
@@ -59,7 +76,22 @@ async def set_policy(node, policy):
         ([{"Sid": str(number)} for number in range(101)], "100 statements"),
     ],
 )
-async def test_policy_is_refused(node, statements, reason):
+
+
+@each_policy
+async def test_policy_is_taken_with_a_warning(usual, statements, reason):
+    policy = write_policy(*statements)
+    with capture_logs() as logs:
+        await call(usual, "CreateTopic", Name="u", Attributes={"Policy": policy})
+        await call(usual, "CreateTopic", Name="t")
+        await set_policy(usual, policy)
+
+    assert [one.attributes["Policy"] for one in await topics.list_all(usual.bench.engine)] == [policy, policy]
+    assert [reason in hint for hint in list_hints(logs)] == [True, True]
+
+
+@each_policy
+async def test_strict_server_refuses_the_policy(node, statements, reason):
     with pytest.raises(CallFailed, match=f"Attributes Reason: .*{reason}"):
         await call(node, "CreateTopic", Name="t", Attributes={"Policy": write_policy(*statements)})
     await call(node, "CreateTopic", Name="t")
@@ -67,19 +99,105 @@ async def test_policy_is_refused(node, statements, reason):
         await set_policy(node, write_policy(*statements))
 
 
-async def test_tags_and_raw_email_are_refused(node):
+async def list_odd_calls(node):
     await call(node, "CreateTopic", Name="t")
     email = {"TopicArn": ARN, "Protocol": "email", "Endpoint": "ops@example.org", "ReturnSubscriptionArn": "true"}
     own = await call(node, "Subscribe", **email, Attributes={"RawMessageDelivery": "false"})
-    for action, members, reason in [
+    return [
         ("CreateTopic", {"Name": "u", "Tags": COMMA}, "contain invalid characters"),
         ("TagResource", {"ResourceArn": ARN, "Tags": [{"Key": "a#", "Value": ""}]}, "contain invalid characters"),
         ("UntagResource", {"ResourceArn": ARN, "TagKeys": ["k" * 129]}, "1 to 128"),
         ("Subscribe", email | {"Attributes": {"RawMessageDelivery": "true"}}, "not support raw"),
         ("SetSubscriptionAttributes", own | {"AttributeName": "RawMessageDelivery", "AttributeValue": "TRUE"}, "raw"),
-    ]:
+    ]
+
+
+async def test_strict_server_refuses_tags_and_raw_email(node):
+    for action, members, reason in await list_odd_calls(node):
         with pytest.raises(CallFailed, match=reason):
             await call(node, action, **members)
+
+
+async def test_tags_and_raw_email_are_taken_with_a_warning(usual):
+    for action, members, reason in await list_odd_calls(usual):
+        with capture_logs() as logs:
+            await call(usual, action, **members | ({"Endpoint": "b@example.org"} if action == "Subscribe" else {}))
+        assert [reason in hint for hint in list_hints(logs)] == [True]
+
+
+async def test_fifty_tags_are_no_exception(node):
+    tags = [{"Key": str(number), "Value": ""} for number in range(50)]
+    with pytest.raises(CallFailed, match="out of service scope"):
+        await call(node, "CreateTopic", Name="t", Attributes={"Policy": WILDCARD}, Tags=tags)
+
+
+@pytest.mark.parametrize(
+    ("statements", "is_let_in"),
+    [
+        ([{"Action": "sns:*"}], True),
+        ([{"Principal": None}], False),
+        ([{"Resource": None}], False),
+        ([{"Resource": ["t", "u"]}], False),
+        ([{"Action": "kms:Decrypt"}], False),
+        ([{"Action": "sns:${aws:username}"}], False),
+        ([{}, {"Effect": "Deny", "Principal": None}], False),
+        ([{}, {"Effect": "Deny", "Resource": None}], False),
+    ],
+)
+async def test_what_cannot_be_understood_lets_nobody_in(usual, statements, is_let_in):
+    await call(usual, "CreateTopic", Name="t", Attributes={"Policy": write_policy(*statements)})
+    topic = await topics.find(usual.bench.engine, TopicName(ACCOUNT, "t"))
+
+    with nullcontext() if is_let_in else pytest.raises(AccessDenied, match="resource-based policy"):
+        authorize(Mode.ENFORCED, Caller(account="111122223333"), "Publish", ARN, topic)
+
+
+async def test_command_warns_and_does_not_drop_tags(usual):
+    created = await Shell(usual).run("topic", "create", "t", "-t", "owners=a, b")
+    again = await Shell(usual).run("topic", "create", "t", "-t", "team=a")
+
+    assert created.exit_code == 0 and "Remove ',' from the tag 'owners'" in created.stderr
+    assert again.exit_code == 1 and "different tags" in str(again.exception)
+
+
+FILES = {
+    "cqs.toml": f"""[[topic]]
+name = "t"
+tags = {{ owners = "a, b" }}
+attributes = {{ Policy = '{WILDCARD}' }}
+""",
+    "template.yaml": f"""Resources:
+  T: {{ Type: AWS::SNS::Topic, Properties: {{ TopicName: t, Tags: {json.dumps(COMMA)} }} }}
+  P: {{ Type: AWS::SNS::TopicPolicy, Properties: {{ Topics: [!Ref T], PolicyDocument: {WILDCARD} }} }}
+""",
+}
+
+
+@pytest.mark.parametrize("name", FILES)
+async def test_declared_topic_is_taken_with_warnings_and_refused_by_a_strict_server_that_lacks_it(tmp_path, name):
+    (tmp_path / name).write_text(FILES[name])
+    declared = load({}, {}, str(tmp_path / name)).topics
+    engine, strict = (await make_bench()).engine, (await make_bench(tuning=Tuning(is_strict=True))).engine
+
+    tag, policy = await declared_topics.declare(engine, declared)
+
+    assert "Remove ','" in tag and "Replace 'sns:*'" in policy
+    with pytest.raises(ConfigError, match="invalid characters"):
+        await declared_topics.declare(strict, declared)
+    (stored,) = await topics.list_all(engine)
+    await topics.create(strict, stored.key, stored.attributes, stored.tags)
+    assert await declared_topics.declare(strict, declared) == [tag, policy]
+
+
+async def test_merging_the_policies_of_a_template_adds_no_fault(tmp_path):
+    document = write_policy({"Sid": "same"})
+    policy = f"{{ Type: AWS::SNS::TopicPolicy, Properties: {{ Topics: [!Ref T], PolicyDocument: {document} }} }}"
+    (path := tmp_path / "template.yaml").write_text(
+        "Resources:\n  T: { Type: AWS::SNS::Topic }\n" + "".join(f"  {name}: {policy}\n" for name in "ABC")
+    )
+    engine = (await make_bench(tuning=Tuning(is_strict=True))).engine
+
+    assert await declared_topics.declare(engine, load({}, {}, str(path)).topics) == []
 
 
 async def test_what_sns_is_not_known_to_refuse_is_accepted(node):
@@ -90,7 +208,7 @@ async def test_what_sns_is_not_known_to_refuse_is_accepted(node):
 
 
 async def test_lenient_server_accepts_it():
-    async with measured(tuning=Tuning(is_lenient_attributes=True)) as node:
+    async with measured(tuning=Tuning(is_strict=True, is_lenient_attributes=True)) as node:
         created = await call(node, "CreateTopic", Name="t", Attributes={"Policy": WILDCARD}, Tags=COMMA)
 
     assert created == {"TopicArn": ARN}

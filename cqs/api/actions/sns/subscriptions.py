@@ -28,9 +28,10 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
     )
     await _authorize_queues(context, new)
-    if not (new.is_queue or context.engine.tuning.is_lenient_attributes):
+    if not new.is_queue:
+        faults = portability.list_subscription_faults(new, subscriptions.find_same(context.engine.key_ring, topic, new))
         with rules.blame_attributes():
-            portability.check_subscription(new, subscriptions.find_same(context.engine.key_ring, topic, new))
+            portability.check(context.engine.tuning, topic.name, faults)
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     returns_arn = request.return_subscription_arn or not subscription.is_pending
@@ -118,8 +119,7 @@ async def set_subscription_attributes(context: Context, request: shapes.SetSubsc
     changes = {request.attribute_name: request.attribute_value}
     changed = rules.change_subscription(topic, subscription, changes)
     await _authorize_queues(context, changed)
-    if not context.engine.tuning.is_lenient_attributes:
-        portability.check_subscription(changed, subscription)
+    portability.check(context.engine.tuning, topic.name, portability.list_subscription_faults(changed, subscription))
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 
-from cqs import limits
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
@@ -28,10 +28,10 @@ async def create_topic(context: Context, request: shapes.CreateTopicInput) -> sh
         if existing is None:
             authorize_policy(context.caller, arn, "", attributes.get("Policy", ""))
     tags = _parse_tags(request.tags)
-    if existing is None and not _is_lenient(context, tags):
-        portability.check_tags(tags, {})
+    if existing is None and not _is_exempt(context, tags):
+        _check(context, key.name, portability.list_tag_faults(tags, {}))
         with rules.blame_attributes():
-            portability.check_policy(attributes.get("Policy", ""), "")
+            _check(context, key.name, portability.list_policy_faults(attributes.get("Policy", ""), ""))
     topic = await topics.create(context.engine, key, attributes, tags, context.read_region())
     return shapes.CreateTopicResponse(topic_arn=topic.arn)
 
@@ -75,23 +75,23 @@ async def set_topic_attributes(context: Context, request: shapes.SetTopicAttribu
         raise InvalidSnsAttributeName("FifoTopic", rules.FIFO_RULE)
     if request.attribute_name == "Policy":
         authorize_policy(context.caller, topic.arn, permissions.read_policy(topic), request.attribute_value)
-        if not _is_lenient(context, topic.tags):
-            portability.check_policy(request.attribute_value, permissions.read_policy(topic))
+        if not _is_exempt(context, topic.tags):
+            faults = portability.list_policy_faults(request.attribute_value, permissions.read_policy(topic))
+            _check(context, topic.name, faults)
     await topics.set_attributes(context.engine, topic, {request.attribute_name: request.attribute_value})
 
 
 async def tag_resource(context: Context, request: shapes.TagResourceRequest) -> shapes.EmptyResponse:
     topic, tags = await _find_resource(context, request.resource_arn), _parse_tags(request.tags)
-    if not context.engine.tuning.is_lenient_attributes:
-        portability.check_tags(tags, topic.tags)
+    _check(context, topic.name, portability.list_tag_faults(tags, topic.tags))
     await topics.tag(context.engine, topic, tags)
     return shapes.EmptyResponse()
 
 
 async def untag_resource(context: Context, request: shapes.UntagResourceRequest) -> shapes.EmptyResponse:
-    if not context.engine.tuning.is_lenient_attributes:
-        portability.check_tag_keys(request.tag_keys)
-    await topics.untag(context.engine, await _find_resource(context, request.resource_arn), set(request.tag_keys))
+    topic = await _find_resource(context, request.resource_arn)
+    _check(context, topic.name, portability.list_key_faults(request.tag_keys))
+    await topics.untag(context.engine, topic, set(request.tag_keys))
     return shapes.EmptyResponse()
 
 
@@ -121,10 +121,13 @@ async def _find_resource(context: Context, arn: str) -> Topic:
         raise ResourceNotFound("Resource does not exist") from error
 
 
-def _is_lenient(context: Context, tags: dict[str, str]) -> bool:
-    """Returns whether a topic with these tags may have tags or a policy that SNS would refuse. It may on a lenient
-    server, and while it is imported: it then has the import's tag, or no room for that tag."""
-    return context.engine.tuning.is_lenient_attributes or UNFINISHED in tags or len(tags) == limits.TAGS_MAX
+def _check(context: Context, topic_name: str, faults: Iterable[portability.Fault]) -> None:
+    portability.check(context.engine.tuning, topic_name, faults)
+
+
+def _is_exempt(context: Context, tags: dict[str, str]) -> bool:
+    """Returns whether a topic with these tags is being imported into a strict server, which takes it as it is."""
+    return context.engine.tuning.is_strict and UNFINISHED in tags
 
 
 def _parse_tags(tags: list[shapes.Tag]) -> dict[str, str]:
