@@ -23,6 +23,8 @@ from spark_jobs.common.arguments import (
     optional_location,
     remove_passwords,
     span_ms,
+    warn_of_no_effect,
+    warn_of_session_options,
 )
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
@@ -32,7 +34,14 @@ from spark_jobs.common.workers import prepare_workers
 from spark_jobs.journal.archive import INCOMING, is_archive
 from spark_jobs.report.page import prepare_output, write_report
 from spark_jobs.stores.live import WindowOptions, add_window_arguments, check_clock_not_ahead, now_ms, snapshot_store
-from spark_jobs.stores.options import add_store_arguments, check_store, dropped_ms, read_store, store_settings
+from spark_jobs.stores.options import (
+    add_store_arguments,
+    check_store,
+    dropped_ms,
+    read_store,
+    store_settings,
+    warn_of_store_options,
+)
 
 
 def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs") -> int:
@@ -137,7 +146,12 @@ def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") 
     parser.add_argument(
         "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
     )
-    return parser.parse_args(given)
+    options = parser.parse_args(given)
+    if options.since is None and options.until is None:
+        warn_of_no_effect(parser, options, "without --since or --until", "margin_ms", "retention")
+    warn_of_store_options(parser, options)
+    warn_of_session_options(parser, options)
+    return options
 
 
 if __name__ == "__main__":

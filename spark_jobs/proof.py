@@ -50,6 +50,8 @@ from spark_jobs.common.arguments import (
     positive_count,
     remove_passwords,
     speed,
+    warn_of_no_effect,
+    warn_of_session_options,
 )
 from spark_jobs.common.errors import EndpointFailed, JobError, NoJournal
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
@@ -81,7 +83,14 @@ from spark_jobs.report import paper_table
 from spark_jobs.report.page import prepare_output, write_report
 from spark_jobs.report.performance import Answer
 from spark_jobs.stores.live import WindowOptions, check_clock_not_ahead, now_ms, parse_time, snapshot_store
-from spark_jobs.stores.options import add_store_arguments, check_store, read_store, store_settings, to_keyspace
+from spark_jobs.stores.options import (
+    add_store_arguments,
+    check_store,
+    read_store,
+    store_settings,
+    to_keyspace,
+    warn_of_store_options,
+)
 from spark_jobs.views import Load, Views
 from spark_jobs.workload import CQS_GOALS, CQS_TABLE, Workload, cqs_row, named
 
@@ -238,6 +247,10 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
         parser.error("--cassandra-tls-ca goes with --endpoint: start the nodes first")
     if options.nodes > 1 and options.redis == "spawn":
         parser.error("several nodes share one Redis: name it with --redis")
+    if options.endpoint and not options.journal:
+        warn_of_no_effect(parser, options, "without --journal", "all_nodes")
+    warn_of_store_options(parser, options)
+    warn_of_session_options(parser, options)
     return options
 
 

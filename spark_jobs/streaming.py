@@ -22,6 +22,7 @@ from spark_jobs.common.arguments import (
     lock_output,
     master,
     port,
+    warn_of_session_options,
 )
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
@@ -84,6 +85,7 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
         parser.error("--metrics-host goes with --metrics-port")
     if options.since and options.since(now_ms()) > now_ms():
         parser.error("--since is in the future")
+    warn_of_session_options(parser, options)
     try:
         return _run(options)
     except JobError as error:

@@ -7,6 +7,7 @@ import atexit
 import fcntl
 import math
 import re
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
@@ -16,7 +17,7 @@ from cqs.util import conninfo
 from spark_jobs.common.errors import JobError, NoJournal
 from spark_jobs.common.failures import SPARK_FAILURES
 from spark_jobs.common.files import local_folder, local_journal
-from spark_jobs.common.session import qualify
+from spark_jobs.common.session import is_submitted, qualify
 
 SPEED_MIN = 0.001
 _LOCKS: dict[Path, TextIO] = {}
@@ -129,6 +130,19 @@ def location(text: str) -> str:
 def optional_location(text: str) -> str:
     """Parses a path or a URL like `location`, but accepts "" for none."""
     return text and location(text)
+
+
+def warn_of_no_effect(parser: argparse.ArgumentParser, options: argparse.Namespace, reason: str, *names: str) -> None:
+    """Writes a warning for each of these options that does not have its default. `reason` ends the sentence."""
+    for name in names:
+        if getattr(options, name) != parser.get_default(name):
+            sys.stderr.write(f"audit: --{name.replace('_', '-')} has no effect {reason}\n")
+
+
+def warn_of_session_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    """Warns of the options that come too late if Spark has been started already."""
+    if is_submitted():
+        warn_of_no_effect(parser, options, "under spark-submit, which has its own", "master", "memory")
 
 
 def check_journal_dirs(folders: Iterable[str]) -> None:

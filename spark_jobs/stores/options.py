@@ -7,6 +7,7 @@ import argparse
 from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.checks.evidence import ALWAYS_STORED_MS
+from spark_jobs.common.arguments import warn_of_no_effect
 from spark_jobs.common.errors import NoStore
 from spark_jobs.common.session import is_submitted
 from spark_jobs.stores.cassandra import Keyspace, connector_settings, read_cassandra
@@ -44,6 +45,17 @@ def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool =
     )
     parser.add_argument("--cassandra-tls-ca", default="", metavar="FILE", help="for the driver: use TLS, with this CA")
     parser.add_argument("--cassandra-tls-cert", default="", metavar="FILE", help="its client certificate and key (PEM)")
+
+
+def warn_of_store_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    """Warns of the options for a store that is not the chosen one."""
+    if not options.cassandra:
+        names = "keyspace", "cassandra_user", "cassandra_password_file"
+        warn_of_no_effect(parser, options, "without --cassandra", *names)
+    elif not options.cassandra_user:
+        warn_of_no_effect(parser, options, "without --cassandra-user", "cassandra_password_file")
+    if options.postgres is None:
+        warn_of_no_effect(parser, options, "without --postgres", "postgres_schema")
 
 
 def store_settings(options: argparse.Namespace) -> dict[str, str]:
@@ -87,7 +99,7 @@ def dropped_ms(options: argparse.Namespace, now_ms: int) -> int | None:
     nothing, and None if no store is named."""
     if options.cassandra:
         return now_ms - ALWAYS_STORED_MS
-    return 0 if options.data_dir or options.postgres else None
+    return 0 if options.data_dir or options.postgres is not None else None
 
 
 def read_store(
@@ -98,6 +110,6 @@ def read_store(
     if options.cassandra:
         read = read_in_slices if options.cassandra_reader == "driver" else read_cassandra
         return read(spark, to_keyspace(options))
-    if options.postgres:
+    if options.postgres is not None:
         return read_postgres(spark, Schema(options.postgres, options.postgres_schema), is_running=is_running)
     return read_sqlite(spark, data_dir, is_running=is_running) if data_dir else None
