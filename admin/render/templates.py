@@ -18,7 +18,7 @@ from jinja2.bccache import Bucket
 
 from cqs.audit.statement import name_kind
 from cqs.audit.timeline import format_found, format_period
-from cqs.options.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unused_tags
 
 from .bodies import preview
 from .envelopes import read_envelope, unwrap
@@ -76,7 +76,7 @@ class Templates:
         self._environment.globals.update(preview=preview, read_envelope=read_envelope, unwrap=unwrap)
         self._environment.globals["sparkline"] = sparkline
         self._environment.globals.update(format_period=format_period, format_found=format_found, name_kind=name_kind)
-        self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
+        self._environment.globals["describe_unused_tags"] = describe_unused_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
 

@@ -20,8 +20,9 @@ from cqs.config.queues import DeclaredQueue, read_queues
 from cqs.config.schema import Schema, Setting, sections
 from cqs.config.settings import Config, settings
 from cqs.config.topics import DeclaredTopic, read_topics
+from cqs.config.unused_flags import describe_unused_flags
 from cqs.errors import ConfigError, UnreadableText
-from cqs.options.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unused_tags
 from cqs.util.text import read_text
 
 S = TypeVar("S", bound=Schema)
@@ -69,7 +70,8 @@ def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | No
     in_file = {queue.name for queue in loaded.queues if queue.account == behaviour.account}
     names = [name for name in dict.fromkeys(behaviour.queues) if name not in in_file]
     listed = [DeclaredQueue(name, loaded.origins["queues"], behaviour.account) for name in names]
-    return replace(loaded, queues=(*listed, *loaded.queues))
+    warnings = (*loaded.warnings, *describe_unused_flags(loaded.config, loaded.origins))
+    return replace(loaded, queues=(*listed, *loaded.queues), warnings=warnings)
 
 
 def load_schema(
@@ -114,9 +116,8 @@ def load_schema(
     queues = read_queues(queue_tables, f"file {path}", account, frozenset(known))
     topics = read_topics(topic_tables, f"file {path}", account, frozenset(known))
     for queue in queues:
-        warnings += [
-            f"config: file {path}: queue {queue.name}: {text}" for text in describe_unknown_tags(dict(queue.tags))
-        ]
+        unused = describe_unused_tags(queue.name, queue.tags, is_strict=chosen.get("strict", False))
+        warnings += [f"config: file {path}: queue {queue.name}: {text}" for text in unused]
     files = {name: one.file for name, one in given.items() if one.file}
     return Loaded(schema(**built), origins, queues, tuple(warnings), topics, files)
 

@@ -11,7 +11,7 @@ from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
 from cqs.config import Config, Loaded
 from cqs.errors import AccessDenied
 from cqs.identity import Mode
-from cqs.options.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unused_tags
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service.topics import problems
 from cqs.service.webhooks import urls
@@ -27,14 +27,15 @@ _TO_ALLOW = {
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
-    """Yields a warning for each missing dead-letter queue, and each unknown tag that looks like one of ours."""
+    """Yields a warning for each missing dead-letter queue, and each tag that looks like one of ours and has no
+    effect."""
     names = {queue.key for queue in queues}
     for queue in queues:
         part, redrive = f"queue {queue.arn}", queue.settings.redrive
         if redrive is not None and name_of_arn(redrive.target_arn) not in names:
             text = f"its dead-letter queue {redrive.target_arn} does not exist, so failed messages are delivered again"
             yield warning(part, text, "create that queue, or change the RedrivePolicy")
-        for text in describe_unknown_tags(queue.tags):
+        for text in describe_unused_tags(queue.name, queue.tags):
             yield warning(part, text, "remove it with `cqs set --untag`")
 
 

@@ -1,11 +1,12 @@
-"""Finds misspelt `cqs:` tags. They are accepted, since SQS accepts them and a later version may know them."""
+"""Finds `cqs:` tags that have no effect, because they are misspelt or do not fit their queue. They are accepted, since
+SQS accepts them, a later version may know them, and a later tag may make them fit."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 
-from cqs.options.table import TAGS
+from cqs.options.table import POOL, SHARDS, TAGS, Fits
 
 PREFIX = "cqs:"
 UNFINISHED = "cqs-import"
@@ -24,3 +25,26 @@ def describe_unknown_tags(keys: Iterable[str]) -> list[str]:
             hint = "".join(f"; did you mean {PREFIX}{one}?" for one in get_close_matches(name, KNOWN, 1))
             warnings.append(f"the tag {key!r} is unknown and has no effect{hint}")
     return warnings
+
+
+def describe_unused_tags(queue_name: str, tags: Mapping[str, str], *, is_strict: bool = False) -> list[str]:
+    """Returns a warning, safe to print, for each tag that looks like one of ours and has no effect on this queue.
+    `tags` are all that the queue has."""
+    reasons = dict.fromkeys(Fits, "on a strict server") if is_strict else _list_misfits(queue_name, tags)
+    known = [TAGS[key] for key in tags if key in TAGS]
+    unfit = [f"the tag {one.name!r} has no effect {reasons[one.fits]}" for one in known if one.fits in reasons]
+    return describe_unknown_tags(tags) + unfit
+
+
+def _list_misfits(queue_name: str, tags: Mapping[str, str]) -> dict[Fits, str]:
+    """Returns the kinds that the queue is not of, each with the end of its warning. The autoscaler's limits also count
+    for a fixed number of shards, where they move producers and say how many shards are wanted."""
+    reasons = {}
+    if queue_name.endswith(".fifo"):
+        reasons[Fits.STANDARD] = "on a FIFO queue"
+        reasons[Fits.POOLS] = "on a FIFO queue, which can't be a pool"
+    elif POOL.find(tags) != "true":
+        reasons[Fits.POOLS] = f"on a queue that is no pool; the tag {POOL.name}=true makes it one"
+    if (SHARDS.find(tags) or (1, 1))[1] == 1:
+        reasons[Fits.AUTOSCALED] = f"on a queue with one shard; the tag {SHARDS.name} allows more"
+    return reasons

@@ -59,7 +59,7 @@ from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings, nam
 from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
-from cqs.service.tags import check_new_tags, log_unknown_tags
+from cqs.service.tags import check_new_tags, log_unused_tags
 from cqs.sharding.shard import shard_of
 from cqs.topic import KEPT_ACCOUNT
 from cqs.util.aio import with_timeout
@@ -95,7 +95,7 @@ async def create(
     created = await _create_ready(engine, queue)
     with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
         await _retire_deleted(engine, created, dropped_ms)
-    log_unknown_tags(engine, created, tags)
+    log_unused_tags(engine, created, tags)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
 

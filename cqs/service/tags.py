@@ -11,7 +11,7 @@ import structlog
 from cqs import limits
 from cqs.errors import InvalidParameterValue
 from cqs.options.table import AUTOSCALER_TAGS, TAGS
-from cqs.options.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unknown_tags, describe_unused_tags
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
@@ -51,8 +51,11 @@ def check_own_tags(tags: Mapping[str, str]) -> None:
             option.parse(tags)
 
 
-def log_unknown_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> None:
-    if not engine.tuning.is_strict and (warnings := describe_unknown_tags(tags)):
+def log_unused_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> None:
+    """Logs which of the given tags are misspelt and, if one is ours, which tags do not fit the queue as it is now."""
+    ours = {key: value for key, value in queue.tags.items() if key in TAGS} if TAGS.keys() & tags else {}
+    warnings = describe_unknown_tags(tags) + describe_unused_tags(queue.name, ours)
+    if warnings and not engine.tuning.is_strict:
         _log.warning("tags_unknown", queue=queue.name, account=queue.account, warnings=warnings)
 
 
@@ -66,8 +69,7 @@ async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
         check_tags(queue.name, merged)
         return msgspec.structs.replace(current, tags=merged)
 
-    await edit(engine, queue, change)
-    log_unknown_tags(engine, queue, tags)
+    log_unused_tags(engine, await edit(engine, queue, change), tags)
 
 
 async def untag(engine: Engine, queue: Queue, keys: Sequence[str]) -> None:

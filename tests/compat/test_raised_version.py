@@ -139,4 +139,4 @@ def test_cassandra(release, following, tmp_path, cassandra_ring):
     with RedisProcess() as cache:
         check_shared(release, following, tmp_path, settings | {"redis": cache.url}, read_store)
     for outcome in ("updated", "already in place"):  # The release's tables have a longer gc_grace.
-        assert f"version {NEXT} {outcome}" in Server(tmp_path, settings, following).run("schema", "apply")
+        assert f"format {NEXT}, schema {outcome}" in Server(tmp_path, settings, following).run("schema", "apply")

@@ -105,6 +105,12 @@ async def test_misspelt_tag_is_pointed_out(desk, jobs):
     assert "did you mean cqs:tenant-rate?" in (await desk.get(JOBS)).words
 
 
+async def test_tag_that_does_not_fit_is_pointed_out(desk, jobs):
+    await jobs.call("TagQueue", Tags={"cqs:shard-rate": "1"})
+
+    assert "has no effect on a queue with one shard" in (await desk.get(JOBS)).words
+
+
 async def test_job_is_found_by_its_id_after_a_retry_and_an_edit(desk, jobs):
     job_id = await fail(jobs, "mail", "Timeout")
     await post_redrive(desk, "matching", shape="task mail")

@@ -253,6 +253,10 @@ async def test_tenants_zones_and_messages_are_paged_and_purged(jobs):
     assert await read_all("ListTenants", "Tenants", "Tenant") == ["", "a", "a-b", "absent"]
     assert await read_all("ListZones", "Zones", "Zone", Tenant="a") == ["a", "a/1", "a/2"]
     assert await read_all("ListZones", "Zones", "Zone", Prefix="a/") == ["a/1", "a/2"]
+    assert await read_all("ListZones", "Zones", "Zone", LimitsOnly=True) == []
+    await jobs.call("SetTenant", Tenant="a-b", Weight=2)
+    assert await read_all("ListZones", "Zones", "Zone", LimitsOnly=True) == ["a-b"]
+    await jobs.call("SetTenant", Tenant="a-b", Reset=True)
     assert await read_all("PeekMessages", "Messages", "Body", Tenant="a") == ["a", "a/1", "a/2", "a/2"]
     assert await jobs.call("PurgeZone", Zone="a") == {"Purged": 1, "HasMore": False}
     assert await jobs.call("PurgeZone", Tenant="a") == {"Purged": 3, "HasMore": False}

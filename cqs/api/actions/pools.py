@@ -114,6 +114,7 @@ async def list_zones(context: Context, request: shapes.ListZonesRequest) -> shap
             oldest_at=one.oldest_ms,
         )
         for one in found
+        if not request.limits_only or tenant_of(one.name) in pool_rules.require_pool(queue).tenants
     ]
     return shapes.ListZonesResult(zones=listed, next_token=_TOKEN_PREFIX + found[-1].name if is_more else "")
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.options import load_settings
 from cqs.commands.parameters import Seconds
 from cqs.config import Config
@@ -85,7 +86,11 @@ def apply(
     options = replace(build_options(wanted), datacenter="", is_each=False)
     done = asyncio.run(schema.apply(options, copies, grace_s))
     version = asyncio.run(schema.read_version(options))
-    click.echo(f"Keyspace {options.keyspace} at {options.place}: schema version {version} {done}.")
+    click.echo(f"Keyspace {options.keyspace} at {options.place}: data format {version}, schema {done}.")
+    if copies and (found := asyncio.run(schema.read_copies(options))) != copies:
+        told = ", ".join(f"{name}={count}" for name, count in sorted(found.items()))
+        advice = "change that by ALTER KEYSPACE and nodetool repair --full"
+        warn_of_no_effect(f"on an existing keyspace, which has {told}; {advice}", "replicas")
     if grace_s is not None:
         click.echo(f"The gc_grace of its messages is {grace_s} s.")
 

@@ -19,6 +19,7 @@ from cqs.commands.identity.identity_command import (
     identity_command,
     moment,
 )
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.server_command import confirmed
 from cqs.identity import Role
 from cqs.shapes import identities as shapes
@@ -88,6 +89,8 @@ def add(
             session, shapes.AddRestrictedUserRequest(user_name=name, role=role, account=account or "", policy=policy)
         )
         return
+    if is_from_input:
+        warn_of_no_effect("with --password-stdin", "is_asked")
     password = confirmed_password(is_from_input) if is_asked or is_from_input else ""
     _change(session, shapes.AddUserRequest(user_name=name, role=role, account=account or "", password=password))
 
@@ -124,6 +127,8 @@ def delete(session: IdentitySession, name: str, yes: bool) -> None:
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read it from standard input.")
 @click.option("--remove", is_flag=True, help="Remove the password: no login, but access keys keep working.")
 def passwd(session: IdentitySession, name: str, is_from_input: bool, remove: bool) -> None:
+    if remove:
+        warn_of_no_effect("with --remove", "is_from_input")
     password = "" if remove else confirmed_password(is_from_input)
     _change(session, shapes.SetPasswordRequest(user_name=name, password=password))
 

@@ -15,6 +15,7 @@ from click.core import ParameterSource
 
 from cqs.client import CallFailed
 from cqs.commands.endpoint import endpoint_of
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds, pairs
 from cqs.commands.server_command import NOT_FOUND
 from cqs.config.cloudformation.template import parse_parameters
@@ -34,7 +35,9 @@ from cqs.util.terminal import escape_text
 @click.argument("queue", required=False)
 @click.argument("function", required=False)
 @click.option("--batch-size", default=BATCH_SIZE, help="The most messages in one call.")
-@click.option("--window", type=Seconds(), default=0, help="How long to gather messages for a call.")
+@click.option(
+    "--window", type=Seconds(), default=0, help="How long to gather messages for a call; --until-idle does not wait."
+)
 @click.option("-c", "--concurrency", default=CONCURRENCY, help="Calls that run at once.")
 @click.option("--timeout", type=Seconds(), default=TIMEOUT_S, help="How long a call may take.")
 @click.option("--report-batch-item-failures", is_flag=True, help="Keep the messages in a response's batchItemFailures.")
@@ -89,11 +92,15 @@ def command(
             region=region,
             account=account,
         )
+        if lambda_endpoint and not any(str(one.function).startswith(lambda_endpoint.rstrip("/")) for one in mappings):
+            warn_of_no_effect("when --function names every function", "lambda_endpoint")
     elif mapping["function"] is None:
         raise click.UsageError("give QUEUE and FUNCTION, or --template")
     else:
         _refuse(("parameters", "lambda_endpoint", "functions", "region", "account"), "needs --template")
         mappings = [Mapping(**mapping)]
+        if mapping["window"] and mapping["batch_size"] == 1:
+            warn_of_no_effect("with --batch-size 1", "window")
 
     async def run_until_signal() -> Counter[str]:
         stopping = Shutdown().requested

@@ -13,6 +13,7 @@ from typing import Any
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.server_command import Session, server_command
 from cqs.transfer.pool_calls import list_all
 
@@ -50,6 +51,7 @@ def command(
     client = session.client
     url = client.queue_url(pool)
     if changes:
+        warn_of_no_effect("when limits are set", "prefix", "count", "sort")
         answer = client.call("SetTenant", QueueUrl=url, Tenant=tenant, **changes)
         session.show(answer, ["tenant", *_LIMITS], [[tenant, *_format_limits(answer["Limits"])]])
     elif tenant is None:

@@ -19,6 +19,7 @@ import structlog
 from click.core import ParameterSource
 
 from cqs.client.options import ZERO_HOP_VARIABLE, Settings
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
 from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer
 from cqs.consumer.execution.isolation import IsolatingRunner
@@ -86,6 +87,8 @@ def command(
         raise click.UsageError("--max-jobs and --max-memory need --processes")
     if processes and click.get_current_context().get_parameter_source("concurrency") is not ParameterSource.DEFAULT:
         raise click.UsageError("give either --concurrency or --processes: a child process runs one job at a time")
+    if metrics_port is None:
+        warn_of_no_effect("without --metrics-port", "metrics_host")
     concurrency, directory = processes or concurrency, os.getcwd()
     if no_zero_hop:
         os.environ[ZERO_HOP_VARIABLE] = "false"  # Also for the clients with which jobs enqueue others.

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import click
 
-from cqs.client import Client
+from cqs.client import CallFailed, Client
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
+from cqs.commands.queues.tag_warnings import find_tags, warn_of_tags
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
-from cqs.options.tag_names import describe_unknown_tags
 
 
 @server_command
@@ -36,7 +36,10 @@ def command(
     dead_letter: str | None,
     max_receives: int | None,
 ) -> None:
-    """Create a queue and print its URL; succeeds if it exists already with the same attributes."""
+    """Create a queue and print its URL.
+
+    Succeeds if it exists already with the same attributes, and then adds the tags to it.
+    """
     client = session.client
     if is_fifo:
         name = add_fifo_suffix(name)
@@ -54,9 +57,27 @@ def command(
     elif max_receives is not None:
         raise click.UsageError("--max-receives needs --dead-letter")
     answer = client.call("CreateQueue", QueueName=name, Attributes=attributes or None, tags=tags or None)
-    session.warn(*describe_unknown_tags(tags))
+    if tags:
+        _add_missing_tags(session, answer["QueueUrl"], tags)
     warn_of_policy(session, answer["QueueUrl"], attributes)
     session.report(answer, answer["QueueUrl"])
+
+
+def _add_missing_tags(session: Session, url: str, tags: Mapping[str, str]) -> None:
+    """Gives the queue the tags that it lacks, since CreateQueue leaves those of an existing queue alone. A refusal is
+    only a warning."""
+    stored = find_tags(session.client, url)
+    missing = {key: value for key, value in tags.items() if (stored or {}).get(key) != value}
+    try:
+        if missing:
+            session.client.call("TagQueue", QueueUrl=url, Tags=missing)
+    except CallFailed as error:
+        if error.is_transient:
+            raise
+        fact = "if the queue existed already, it" if stored is None else "the queue exists already, and"
+        session.warn(f"{fact} keeps its tags: {error}")
+    else:
+        warn_of_tags(session, url, tags, None if stored is None else stored | missing)
 
 
 def add_fifo_suffix(name: str) -> str:

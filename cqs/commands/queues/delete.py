@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import read_words
 from cqs.commands.server_command import Session, confirmed, server_command
 
@@ -22,8 +23,13 @@ def command(session: Session, queue: str, handles: Sequence[str], is_sure: bool)
     client = session.client
     if not handles:
         confirmed(is_sure, f"deleting the queue {queue} and all it holds")
-        client.call("DeleteQueue", QueueUrl=client.queue_url(queue))
-        return
-    url = client.queue_url(queue)
-    for handle in read_words(handles):
-        client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
+        client.call("DeleteQueue", QueueUrl=(url := client.queue_url(queue)))
+        done: dict[str, object] = {"QueueDeleted": True}
+    else:
+        warn_of_no_effect("with HANDLES: the queue stays", "is_sure")
+        url, words = client.queue_url(queue), read_words(handles)
+        for handle in words:
+            client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
+        done = {"ReceiptHandles": words}
+    if session.is_json:
+        session.show_json({"QueueUrl": url, **done})

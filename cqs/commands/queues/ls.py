@@ -6,6 +6,8 @@ from typing import Any
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.queues.tag_warnings import lacks_extensions
 from cqs.commands.server_command import Session, server_command
 
 COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible", "ApproximateNumberOfMessagesDelayed")
@@ -18,6 +20,8 @@ COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"
 def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -> None:
     """List queues, sorted by name."""
     urls = session.client.list_queues(QueueNamePrefix=prefix or None, ContainingMessagesOnly=with_messages or None)
+    if with_messages and urls and lacks_extensions(session.client, urls[0]):
+        warn_of_no_effect("on a strict server", "with_messages")
     names = [url.rpartition("/")[2] for url in urls]
     if not is_long:
         if session.is_json or urls:

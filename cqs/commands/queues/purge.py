@@ -13,4 +13,7 @@ from cqs.commands.server_command import Session, confirmed, server_command
 def command(session: Session, queue: str, is_sure: bool) -> None:
     """Delete all messages of a queue."""
     confirmed(is_sure, f"purging {queue}")
-    session.client.call("PurgeQueue", QueueUrl=session.client.queue_url(queue))
+    url = session.client.queue_url(queue)
+    session.client.call("PurgeQueue", QueueUrl=url)
+    if session.is_json:
+        session.show_json({"QueueUrl": url, "Purged": True})

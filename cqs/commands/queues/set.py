@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import click
 
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
+from cqs.commands.queues.tag_warnings import find_tags, warn_of_tags
 from cqs.commands.server_command import Session, server_command
-from cqs.options.tag_names import describe_unknown_tags
+from cqs.options.tag_names import describe_unused_tags
 
 
 @server_command
@@ -25,13 +26,31 @@ def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequenc
     if attributes:
         client.call("SetQueueAttributes", QueueUrl=url, Attributes=attributes)
         warn_of_policy(session, url, attributes)
-    if untag:
-        client.call("UntagQueue", QueueUrl=url, TagKeys=list(untag))
-    if tags:
-        client.call("TagQueue", QueueUrl=url, Tags=tags)
-        session.warn(*describe_unknown_tags(tags))
+    if untag or tags:
+        _change_tags(session, url, tags, untag)
     if not (attributes or untag or tags):
         _show(session, url)
+    elif session.is_json:
+        removed = [key for key in untag if key not in tags]
+        session.show_json({"QueueUrl": url, "Attributes": attributes, "Tags": tags, "RemovedTags": removed})
+
+
+def _change_tags(session: Session, url: str, tags: Mapping[str, str], untag: Sequence[str]) -> None:
+    before = find_tags(session.client, url)
+    if untag:
+        session.client.call("UntagQueue", QueueUrl=url, TagKeys=list(untag))
+    if tags:
+        session.client.call("TagQueue", QueueUrl=url, Tags=tags)
+    for key in untag:
+        if key in tags:
+            session.warn(f"--untag {key} has no effect, since --tag sets it again")
+        elif before is not None and key not in before:
+            session.warn(f"--untag {key} has no effect, since the queue has no such tag")
+    if before is None:
+        warn_of_tags(session, url, tags, None)
+    else:
+        kept = {key: value for key, value in before.items() if key not in untag}
+        warn_of_tags(session, url, [*tags, *untag], {**kept, **tags})
 
 
 def _show(session: Session, url: str) -> None:
@@ -39,5 +58,5 @@ def _show(session: Session, url: str) -> None:
     tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     rows = [*found.items(), *((f"tag {name}", value) for name, value in tags.items())]
     session.show({"Attributes": found, "Tags": tags}, ["name", "value"], rows)
-    session.warn(*describe_unknown_tags(tags))
+    session.warn(*describe_unused_tags(url.rpartition("/")[2], tags))
     warn_of_policy(session, url, found)

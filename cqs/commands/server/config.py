@@ -9,6 +9,7 @@ from io import StringIO
 import click
 
 from cqs.clock import SystemClock
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.config import Config, Loaded, report
 from cqs.errors import CqsError
@@ -27,6 +28,7 @@ def command(form: str, **given: object) -> None:
     a refusal is only a warning.
     """
     if form == "markdown":
+        warn_of_no_effect("with --format markdown, which shows the defaults", *given)
         click.echo(report.as_markdown(), nl=False)
         return
     loaded = load_settings(given)

@@ -12,6 +12,7 @@ import click
 
 from cqs.client import CallFailed
 from cqs.commands.endpoint import client_of
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.config.settings import Unset
 from cqs.identity import DEFAULT_ACCOUNT
@@ -72,6 +73,8 @@ def command(sts: bool, keys: bool | None, **given: object) -> None:
             notes.append("your own AWS keys stay, so a client that ignores AWS_ENDPOINT_URL_SQS reaches AWS")
             if account != DEFAULT_ACCOUNT:
                 notes.append(f"they select the server's own account; if that is not {account}, add --keys")
+    elif keys and not is_open:
+        warn_of_no_effect("on a server that checks signatures", "keys")
     if is_open and keys:
         # A key that is no account id selects the server's own account, whichever that is.
         exports |= {

@@ -13,6 +13,7 @@ import msgspec
 
 from cqs.clock import SystemClock
 from cqs.commands.group import AliasedGroup
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.options import load_settings
 from cqs.commands.server_command import table
 from cqs.config import values
@@ -44,7 +45,12 @@ def _in_folder(inner: Callable[..., None]) -> Callable[..., None]:
     @_with_location
     @wraps(inner)
     def run(folder: str | None, config_path: str | None, **options: object) -> None:
-        before: dict[str, str | None] = click.get_current_context().obj
+        context = click.get_current_context()
+        before: dict[str, str | None] = context.obj
+        if folder or before["folder"]:
+            for one in (context.parent or context, context):
+                with one.scope(cleanup=False):
+                    warn_of_no_effect("with --dir", "config_path")
         inner(_resolve_directory(folder or before["folder"], config_path or before["config_path"]), **options)
 
     return run

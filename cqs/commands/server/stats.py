@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
 from cqs.commands.server_command import Session, server_command, table
 from cqs.util.plural import counted
@@ -33,6 +34,8 @@ _ROWS = {
 @click.option("--every", type=Seconds(click.FloatRange(0.1)), default=2.0, show_default=True)
 def command(session: Session, queue: str | None, watch: bool, every: float) -> None:
     """Show statistics of the server, or of one QUEUE as this node sees it. Ten-minute sums lag by some seconds."""
+    if not watch:
+        warn_of_no_effect("without --watch", "every")
     url = None if queue is None else session.client.queue_url(queue)
     while True:
         stats = session.client.call("GetNodeStatistics", QueueUrl=url)

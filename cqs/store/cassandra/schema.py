@@ -127,6 +127,20 @@ async def read_version(options: Options) -> str | None:
         await link.close()
 
 
+async def read_copies(options: Options) -> dict[str, int]:
+    """Returns the keyspace's number of replicas by data centre. Raises StoreUnavailable."""
+    link = ClusterConnection(options)
+    await link.connect()
+    try:
+        return _parse_copies(await _replication(link, options))
+    finally:
+        await link.close()
+
+
+def _parse_copies(replication: Mapping[str, str]) -> dict[str, int]:
+    return {name: int(value) for name, value in replication.items() if value.isdigit()}
+
+
 async def _update(link: ClusterConnection, options: Options, statements: list[str]) -> Outcome:
     if not statements:
         return Outcome.IN_PLACE
@@ -230,7 +244,7 @@ async def _check_copies(link: ClusterConnection, options: Options, replicas: dic
                 "for fewer copies."
             )
     found = await _replication(link, options)
-    copies = {name: int(value) for name, value in found.items() if value.isdigit()}
+    copies = _parse_copies(found)
     if replicas and found and copies != replicas:
         told = ", ".join(f"{name}={count}" for name, count in sorted(copies.items()))
         raise StoreUnavailable(

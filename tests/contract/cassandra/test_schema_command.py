@@ -122,10 +122,10 @@ async def test_the_tables_are_made_once_and_keep_the_last_gc_grace_that_was_give
         (["--gc-grace", "6h"], "updated", 21_600),
         (["--gc-grace", "6h"], "already in place", 21_600),
     ]:
-        code, out, _ = await asyncio.to_thread(cqs, "schema", "apply", *where, *flags)
+        code, out, errors = await asyncio.to_thread(cqs, "schema", "apply", *where, *flags)
 
-        assert code == 0
+        assert code == 0 and "no effect" not in errors
         grace = f"The gc_grace of its messages is {grace_s} s.\n" if "--gc-grace" in flags else ""
-        assert out.endswith(f"schema version 1 {told}.\n{grace}")
+        assert out.endswith(f"data format 1, schema {told}.\n{grace}")
         assert await ask(keyspace, read, values=("by_command", "messages")) == [(grace_s,)]
     await ask(keyspace, "DROP KEYSPACE by_command")

@@ -55,7 +55,7 @@ def test_a_tiny_size_without_a_unit_gives_a_warning(name):
     for value in 256, "256":
         assert "means 256 bytes" in "".join(load({name: value}, {}).warnings)
     for value in 0, "256B", "256MB", 256_000_000:
-        assert not load({name: value}, {}).warnings
+        assert not load({name: value, "redis": "spawn", "journal": "full"}, {}).warnings
 
 
 async def test_the_numbers_of_a_pool_need_no_type():

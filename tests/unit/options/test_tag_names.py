@@ -1,4 +1,4 @@
-"""A misspelt `cqs:` tag is accepted with a warning."""
+"""A `cqs:` tag that is misspelt or does not fit its queue is accepted with a warning."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,9 @@ from structlog.testing import capture_logs
 
 import cqs
 from cqs.config import load
-from cqs.options.tag_names import KNOWN, describe_unknown_tags
+from cqs.doctor.catalog_checks import check_queues
+from cqs.options.table import TAGS, Fits
+from cqs.options.tag_names import KNOWN, describe_unknown_tags, describe_unused_tags
 from cqs.queue import QueueName
 from cqs.service import queues, tags
 from tests.engine import ACCOUNT, make_bench
@@ -44,3 +46,33 @@ def test_configuration_file_warns(tmp_path):
     (warning,) = load({}, {}, str(path)).warnings
 
     assert "queue jobs: the tag 'cqs:pol' is unknown" in warning
+
+
+@pytest.mark.parametrize(
+    ("name", "own", "unfit"),
+    [
+        ("q", {"cqs:pool": "false", "cqs:shards": "1"}, {Fits.POOLS, Fits.AUTOSCALED}),
+        ("q", {"cqs:pool": "true"}, {Fits.AUTOSCALED}),
+        ("q", {"cqs:shards": "1-4"}, {Fits.POOLS}),
+        ("q.fifo", {"cqs:shards": "4"}, {Fits.POOLS, Fits.STANDARD}),
+    ],
+)
+def test_each_tag_that_does_not_fit_the_queue_is_named(name, own, unfit):
+    warnings = describe_unused_tags(name, dict.fromkeys(TAGS, "1") | own)
+
+    assert [text.split("'")[1] for text in warnings] == [one.name for one in TAGS.values() if one.fits in unfit]
+
+
+async def test_log_doctor_and_configuration_name_a_tag_that_does_not_fit(tmp_path):
+    engine = (await make_bench()).engine
+    (path := tmp_path / "cqs.toml").write_text('[[queue]]\nname = "jobs"\ntags = { "cqs:tenant-rate" = 2 }')
+    with capture_logs() as logs:
+        queue = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:tenant-rate": "2"})
+        await tags.tag(engine, queue, {"team": "a"})
+        await tags.tag(engine, queue, {"cqs:pool": "true"})
+
+    (logged,) = [text for one in logs if one["event"] == "tags_unknown" for text in one["warnings"]]
+    assert "'cqs:tenant-rate' has no effect on a queue that is no pool" in logged
+    assert [one.text for one in check_queues([queue])] == [logged]
+    assert load({}, {}, str(path)).warnings[0].endswith(logged)
+    assert load({"strict": "true"}, {}, str(path)).warnings[0].endswith("has no effect on a strict server")
