@@ -96,6 +96,7 @@ RECENT_SENDS = Feature(
     "recent sends", "Recognized retries need", 1, False,
     ("Message.invocation", "Invocation.key", "Invocation.attempt", "Invocation.origin", "_Meta.call"),
 )  # fmt: skip
+UNTAGGED_PAUSES = Feature("untagged pauses", "Pauses without a tag need", 1, False, ("Queue.untagged_until_ms",))
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -118,7 +118,9 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     is_single_delivery: bool = False
     """Whether a receive deletes the messages that it returns."""
     paused_until_ms: int = 0
-    """Receives get nothing before this time."""
+    """Receives get nothing before this time. It is derived from the tag `cqs:paused` and `untagged_until_ms`."""
+    untagged_until_ms: int = 0
+    """The end of a pause that does not depend on the tag."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 

@@ -185,6 +185,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(redis_servers.remove_redis_server),
     *(define(identities.for_requests(act)) for act in identities.ALL),
     define(extensions.list_queues),
+    define(pause.get_queue_attributes),
 )
 EXTENDED: Mapping[bytes, Operation] = {
     **BY_TARGET,

@@ -25,3 +25,9 @@ def write_pause_end(until_ms: int) -> str:
     return (
         "true" if until_ms == UNTIL_RESUMED else f"{datetime.fromtimestamp(until_ms // 1_000, UTC):%Y-%m-%dT%H:%M:%SZ}"
     )
+
+
+def describe_pause(name: str, until_ms: int, effect: str = "it delivers nothing") -> str:
+    """Returns the notice that a queue is paused."""
+    end = f"`cqs resume {name}`" if until_ms == UNTIL_RESUMED else write_pause_end(until_ms)
+    return f"{name} is paused until {end}: {effect}"

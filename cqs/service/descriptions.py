@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import msgspec
 
 from cqs.changes.notes import Change, compare, join
+from cqs.options.pause_end import write_pause_end
 from cqs.pool import TenantLimits
 from cqs.queue import Queue, Settings
 from cqs.service.queue_attributes import to_attributes
@@ -37,11 +38,17 @@ def _compare_queues(before: Queue | None, after: Queue | None) -> Iterator[str]:
             yield "purged"
         yield from compare(to_attributes(before.settings, _ALL), to_attributes(after.settings, _ALL))
         yield from compare(before.tags, after.tags, "tag ")
+        yield from compare(_describe_pause(before), _describe_pause(after))
         old, new = (queue.pool.tenants if queue.pool else {} for queue in (before, after))
         for tenant in {**old, **new}:
             if old.get(tenant) != new.get(tenant):
                 was, now = (msgspec.to_builtins(each.get(tenant, TenantLimits())) for each in (old, new))
                 yield f"tenant {tenant or '(none)'}: {join(compare(was, now))}"
+
+
+def _describe_pause(queue: Queue) -> dict[str, str]:
+    until_ms = queue.untagged_until_ms
+    return {"paused": write_pause_end(until_ms)} if until_ms else {}
 
 
 def describe_topic(before: Topic | None, after: Topic | None) -> Change:

@@ -2,15 +2,21 @@
 
 A pause is part of the queue's definition, so it is durable and known to all nodes. Only `cqs.service.poll` obeys it:
 the cache and the store go on as if no consumer asked. A timed pause needs no write to end.
+
+There are two kinds. The tag `cqs:paused` ends with any tool that removes it; an untagged pause ends only by `resume` or
+its time. `Queue.paused_until_ms` is the later of their ends, so a version that knows only the tag obeys both. It can't
+resume an untagged pause, which is therefore refused while it runs.
 """
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cqs import limits
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
-from cqs.features import PAUSES
+from cqs.features import PAUSES, UNTAGGED_PAUSES
 from cqs.options.table import PAUSED
 from cqs.queue import UNTIL_RESUMED, Queue
 from cqs.service import tags
@@ -20,26 +26,57 @@ from cqs.service.queue_update import edit
 SECONDS_MAX = limits.RETENTION_S_MAX
 
 
-async def pause(engine: Engine, queue: Queue, seconds: int | None) -> Queue:
-    """Stops deliveries for `seconds`, or until `resume` if that is None, and returns the changed queue. It replaces an
-    earlier pause. Raises InvalidParameterValue, UnsupportedOperation, and as `edit`."""
+class Ends(NamedTuple):
+    """Holds the ends of a queue's two kinds of pause, with 0 for none."""
+
+    tagged_ms: int
+    untagged_ms: int
+
+
+def find_ends(queue: Queue) -> Ends:
+    """Returns the ends of the queue's pauses. A pause that outlasts its tag is untagged, even if an older version has
+    erased `untagged_until_ms`."""
+    tagged_ms = min(PAUSED.find(queue.tags) or 0, queue.paused_until_ms)
+    return Ends(tagged_ms, queue.paused_until_ms if queue.paused_until_ms > tagged_ms else queue.untagged_until_ms)
+
+
+async def pause(engine: Engine, queue: Queue, seconds: int | None, *, is_untagged: bool = False) -> Queue:
+    """Stops deliveries for `seconds`, or until `resume` if that is None, and returns the changed queue. Its end
+    replaces that of an earlier pause of either kind: an untagged pause removes a tag that would outlast it, and a
+    tagged one moves the end of an untagged one. Raises InvalidParameterValue, UnsupportedOperation, and as `edit`."""
     if engine.tuning.is_strict:
         raise UnsupportedOperation("A server that runs with --strict can't pause a queue, since Amazon SQS can't.")
     if seconds is not None and not 1 <= seconds <= SECONDS_MAX:
         raise InvalidParameterValue.of(seconds, "Seconds", f"A pause lasts from 1 to {SECONDS_MAX} seconds (14 days).")
-    await engine.cluster.require(PAUSES)  # Also if the queue is paused already.
-    until_ms = UNTIL_RESUMED if seconds is None else ((engine.clock.now_ms() + 999) // 1_000 + seconds) * 1_000
+    await engine.cluster.require(UNTAGGED_PAUSES if is_untagged else PAUSES)  # Also if the queue is paused already.
+    now_ms = engine.clock.now_ms()
+    until_ms = UNTIL_RESUMED if seconds is None else ((now_ms + 999) // 1_000 + seconds) * 1_000
 
     def change(current: Queue) -> Queue:
+        if is_untagged:
+            kept = _drop_tag(current) if (PAUSED.find(current.tags) or 0) > until_ms else current.tags
+            return replace(current, tags=kept, paused_until_ms=until_ms, untagged_until_ms=until_ms)
         merged = {**current.tags, PAUSED.name: PAUSED.kind.write(until_ms)}
         tags.check_tags(queue.name, merged)
-        return replace(current, tags=merged, paused_until_ms=until_ms)
+        untagged_ms = until_ms if current.untagged_until_ms > now_ms else 0
+        return replace(current, tags=merged, paused_until_ms=until_ms, untagged_until_ms=untagged_ms)
 
     return await edit(engine, await engine.coherence.registry_sync.reread(queue), change)
 
 
 async def resume(engine: Engine, queue: Queue) -> bool:
-    """Ends the queue's pause, and returns whether it had one. Raises as `edit`."""
+    """Ends the queue's pauses, and returns whether it had one. It removes the tag, except for a `false` beside an
+    untagged pause, which the queue's owner has declared. Raises as `edit`."""
+
+    def change(current: Queue) -> Queue:
+        is_declared = find_ends(current).untagged_ms and PAUSED.find(current.tags) == 0
+        kept = current.tags if is_declared else _drop_tag(current)
+        return replace(current, tags=kept, paused_until_ms=0, untagged_until_ms=0)
+
     queue = await engine.coherence.registry_sync.reread(queue)
-    await tags.untag(engine, queue, [PAUSED.name])
+    await edit(engine, queue, change)
     return queue.is_paused(engine.clock.now_ms())
+
+
+def _drop_tag(queue: Queue) -> dict[str, str]:
+    return {name: text for name, text in queue.tags.items() if name != PAUSED.name}

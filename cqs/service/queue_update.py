@@ -95,11 +95,13 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 
 
 async def _derive_pause(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """A strict server begins no pause, but can end one. Raises UnsupportedOperation while an older node runs, which
-    would go on delivering."""
-    if after.tags.get(PAUSED.name) != (before and before.tags.get(PAUSED.name)):
-        until_ms = 0 if engine.tuning.is_strict else PAUSED.parse(after.tags) or 0
-        after = msgspec.structs.replace(after, paused_until_ms=until_ms)
+    """Pauses the queue until the later end of its tag and its untagged pause. A strict server begins no pause, but can
+    end one. Raises UnsupportedOperation while an older node runs, which would go on delivering."""
+    is_tag_new = after.tags.get(PAUSED.name) != (before and before.tags.get(PAUSED.name))
+    if is_tag_new or (before is not None and after.untagged_until_ms != before.untagged_until_ms):
+        read = PAUSED.parse if is_tag_new else PAUSED.find
+        tagged_ms = 0 if engine.tuning.is_strict else read(after.tags) or 0
+        after = msgspec.structs.replace(after, paused_until_ms=max(tagged_ms, after.untagged_until_ms))
     if after.paused_until_ms and before is not None and after.paused_until_ms != before.paused_until_ms:
         await engine.cluster.require(PAUSES)
     return after

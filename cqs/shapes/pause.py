@@ -1,7 +1,9 @@
-"""The extensions PauseQueue and ResumeQueue."""
+"""The extensions PauseQueue and ResumeQueue, and the pauses in GetQueueAttributes."""
 
 from __future__ import annotations
 
+from cqs.queue import UNTIL_RESUMED
+from cqs.shapes.queues import GetQueueAttributesRequest, GetQueueAttributesResult
 from cqs.shapes.shape import Output, Shape
 
 
@@ -10,6 +12,8 @@ class PauseQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
 
     queue_url: str
     seconds: int | None = None
+    untagged: bool = False
+    """Whether to pause without the tag `cqs:paused`, so that no change of tags ends the pause."""
 
 
 class PauseQueueResult(Output, frozen=True, kw_only=True, gc=False):
@@ -17,6 +21,8 @@ class PauseQueueResult(Output, frozen=True, kw_only=True, gc=False):
 
     message_retention_period: int
     paused_until: int | None = None
+    untagged: bool = False
+    """Whether the queue now has an untagged pause. An older server ignores the request for one."""
 
 
 class ResumeQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
@@ -29,3 +35,27 @@ class ResumeQueueResult(Output, frozen=True, kw_only=True, gc=False):
     """Tells whether there was a pause to end."""
 
     was_paused: bool
+
+
+class QueuePause(Output, frozen=True, kw_only=True, gc=False):
+    """Describes a pause that is not over. A timed one has its end in Unix milliseconds."""
+
+    paused_until: int | None = None
+    untagged: bool = False
+
+    @classmethod
+    def ending(cls, until_ms: int, *, untagged: bool = False) -> QueuePause:
+        """Returns the pause for a value of `Queue.paused_until_ms`."""
+        return cls(paused_until=None if until_ms == UNTIL_RESUMED else until_ms, untagged=untagged)
+
+
+class GetQueueAttributesExtendedRequest(GetQueueAttributesRequest, frozen=True, kw_only=True, gc=False):
+    """Adds CQS's own member to the input of AWS's GetQueueAttributes."""
+
+    include_pauses: bool = False
+
+
+class GetQueueAttributesExtendedResult(GetQueueAttributesResult, frozen=True, kw_only=True, gc=False):
+    """Adds a queue's pauses to its attributes: none, or one of each kind at most."""
+
+    pauses: list[QueuePause]

@@ -14,13 +14,16 @@ async def test_a_queue_is_paused_shown_as_such_and_resumed(desk):
     queue = await desk.bench.create("orders")
     await desk.bench.send(queue, "one")
     newest = desk.bench.engine.registry.get_newest
-    assert "Retention goes on. Messages expire 4 d" in (await desk.get(f"{ORDERS}/pause")).words
+    form = (await desk.get(f"{ORDERS}/pause")).words
+    assert "Retention goes on. Messages expire 4 d" in form
+    assert "--no-tag" in form
 
     page = await desk.post(f"{ORDERS}/pause", seconds="1800")
 
     assert "orders is paused for another 30 min" in page.words
     assert "paused" in (await desk.get("/queues")).words
-    assert "cqs:paused" in (await desk.get("/changes")).words
+    assert "paused=20" in (await desk.get("/changes")).words
+    assert newest(queue).tags == {}
     assert await desk.bench.bodies(newest(queue)) == []
     assert "orders delivers again" in (await desk.post(f"{ORDERS}/resume")).words
     assert await desk.bench.bodies(newest(queue)) == ["one"]

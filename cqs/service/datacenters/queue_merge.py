@@ -33,15 +33,18 @@ def has_conflict(changes: Sequence[QueueChange]) -> bool:
 
 
 def merge_definition(present: Queue, changes: Sequence[QueueChange]) -> Queue:
-    """Returns `present` with the settings, tags and tenants' limits of both sides. Fields that are derived from tags
-    are not updated."""
+    """Returns `present` with the settings, tags, untagged pause and tenants' limits of both sides. Fields that are
+    derived from tags are not updated."""
     settings, tags, tenants = asdict(present.settings), present.tags, _get_tenants(present)
+    untagged_ms = present.untagged_until_ms
     for before, after in _sort_edits(changes, present.uid):
+        if after.untagged_until_ms != before.untagged_until_ms:
+            untagged_ms = after.untagged_until_ms
         settings = _apply(settings, asdict(before.settings), asdict(after.settings))
         tags = _apply(tags, before.tags, after.tags)
         tenants = _apply(tenants, _get_tenants(before), _get_tenants(after))
     pool = present.pool and replace(present.pool, tenants=tenants)
-    return replace(present, settings=Settings(**settings), tags=tags, pool=pool)
+    return replace(present, settings=Settings(**settings), tags=tags, pool=pool, untagged_until_ms=untagged_ms)
 
 
 def merge_storage(present: Queue, changes: Sequence[QueueChange]) -> Queue:

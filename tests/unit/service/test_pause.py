@@ -13,7 +13,7 @@ from cqs.node import statistics
 from cqs.queue import UNTIL_RESUMED, Redrive
 from cqs.service import delete, queues, revisibility, tags
 from cqs.service.engine import Tuning
-from cqs.service.pause import pause, resume
+from cqs.service.pause import find_ends, pause, resume
 from cqs.service.receive import ReceiveRequest, receive
 from tests.cluster import two_nodes
 from tests.engine import ended, make_bench
@@ -205,3 +205,66 @@ async def test_a_paused_backlog_has_its_gauges_beyond_queue_series(monkeypatch):
     scraped = await statistics.snapshot(bench.engine)
     assert scraped.gauges[QUEUE_PAUSED] == {(queue.account, "orders"): 1}
     assert [one.counts.ready for one in scraped.depths] == [1, 0]
+
+
+@pytest.mark.parametrize("earlier", [None, "false", "true", "2020-01-01T00:00:00Z"])
+async def test_an_untagged_pause_changes_no_tag_and_outlives_every_change_of_tags(earlier):
+    bench, queue = await create("standard")
+    given = {"cqs:paused": earlier} if earlier else {}
+    await tags.tag(bench.engine, queue, given)
+    await bench.send(queue, "one")
+
+    assert (await pause(bench.engine, queue, None, is_untagged=True)).tags == given
+    await tags.untag(bench.engine, queue, ["cqs:paused"])
+    await tags.tag(bench.engine, queue, {"team": "shop", "cqs:paused": "false"})
+    bench = await bench.restart()
+
+    assert await bench.bodies(newest(bench, queue)) == []
+    assert await resume(bench.engine, queue)
+    assert await bench.bodies(newest(bench, queue)) == ["one"]
+    assert newest(bench, queue).tags == {"team": "shop", "cqs:paused": "false"}
+
+
+@pytest.mark.parametrize("is_untagged", [False, True])
+async def test_a_pause_replaces_the_end_of_one_of_the_other_kind_and_stays_untagged(is_untagged):
+    bench, queue = await create("standard")
+    await pause(bench.engine, queue, None, is_untagged=not is_untagged)
+
+    queue = await pause(bench.engine, queue, 60, is_untagged=is_untagged)
+    await tags.untag(bench.engine, queue, ["cqs:paused"])
+
+    assert 60_000 <= queue.paused_until_ms - bench.clock.now_ms() < 61_000
+    assert newest(bench, queue).paused_until_ms == queue.paused_until_ms
+
+
+async def test_a_tag_lengthens_an_untagged_pause_and_one_resume_ends_both():
+    bench, queue = await create("standard")
+    await pause(bench.engine, queue, 60, is_untagged=True)
+    await tags.tag(bench.engine, queue, {"cqs:paused": "true"})
+    assert newest(bench, queue).paused_until_ms == UNTIL_RESUMED
+
+    assert await resume(bench.engine, queue)
+
+    assert (newest(bench, queue).paused_until_ms, newest(bench, queue).tags) == (0, {})
+
+
+async def test_only_the_tag_pauses_while_a_node_runs_that_could_not_resume_an_untagged_pause():
+    town, a, b, queue = await two_nodes()
+    b.engine.cluster.membership.me = replace(b.engine.cluster.membership.me, features=("pauses",))
+    await town.beat()
+
+    with pytest.raises(UnsupportedOperation, match="Pauses without a tag need a newer version of CQS on these nodes"):
+        await pause(a.engine, queue, None, is_untagged=True)
+    assert (await pause(a.engine, queue, None)).tags == {"cqs:paused": "true"}
+
+
+async def test_an_untagged_pause_that_an_older_version_has_rewritten_can_be_resumed():
+    bench, queue = await create("standard")
+    erased = replace(queue, paused_until_ms=UNTIL_RESUMED, version=queue.version + 1)
+    await bench.engine.store.save(erased)
+    bench.engine.registry.put(erased)
+    assert find_ends(erased) == (0, UNTIL_RESUMED)
+
+    assert await resume(bench.engine, queue)
+
+    assert newest(bench, queue).paused_until_ms == 0

@@ -1,0 +1,40 @@
+"""Finds out whether a queue is paused, on a server of any version."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from cqs.client.blocking import Client
+from cqs.clock import SystemClock
+from cqs.options.table import PAUSED
+from cqs.queue import UNTIL_RESUMED
+from cqs.shapes.pause import QueuePause
+
+
+def ask_for_pauses(url: str, attribute_names: Sequence[str] = ("QueueArn",)) -> dict[str, Any]:
+    """Returns the members of a GetQueueAttributes that also asks for the queue's pauses."""
+    return {"QueueUrl": url, "AttributeNames": attribute_names, "IncludePauses": True}
+
+
+def read_pauses(client: Client, url: str, answer: Mapping[str, Any] | None = None) -> list[QueuePause]:
+    """Returns the queue's pauses that are not over. `answer` saves a call, if `ask_for_pauses` was sent already. For a
+    server that does not tell them, it reads the tag. Raises CallFailed."""
+    if answer is None:
+        answer = client.call("GetQueueAttributes", **ask_for_pauses(url))
+    if "Pauses" in answer:
+        return msgspec.convert(answer["Pauses"], list[QueuePause])
+    return list_tagged_pauses(client.call("ListQueueTags", QueueUrl=url).get("Tags", {}))
+
+
+def list_tagged_pauses(tags: Mapping[str, str]) -> list[QueuePause]:
+    """Returns the pause that these tags ask for, unless it is over by this machine's clock."""
+    until_ms = PAUSED.find(tags) or 0
+    return [QueuePause.ending(until_ms)] if until_ms > SystemClock().now_ms() else []
+
+
+def find_end_ms(pauses: Sequence[QueuePause]) -> int:
+    """Returns when the last of the pauses ends, which may be UNTIL_RESUMED, or 0 if there are none."""
+    return max((one.paused_until or UNTIL_RESUMED for one in pauses), default=0)
